@@ -197,22 +197,27 @@ class OrdinaryRouteReader:
         return None if links else []
 
     async def _read_public_shares(self) -> list[models.PublicShareRecord]:
-        """The text of a policy also describes the public shares inside its bucket, unless they are limited to a
-        version. Which of them are is not shown."""
+        """These routes do not show whether the share of a file is limited to a version. Up to release 0.6, the text of
+        a policy also describes the other public shares inside its bucket, even if none is stored."""
         shares = [share for share in await self._list_all_shares() if share.type == "public"]
         policies = {share.path: share for share in shares if share.policy}
+        documents = {}
+        for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
+            if (document := await Buckets(self._client).show_policy(name)) is not None:
+                documents[f"/{name}"] = document
         records = []
         for share in shares:
             if share.policy:
                 continue
+            bucket = buckets.bucket_of(share.path) or share.path
+            has_only_shares = bucket in documents and bucket not in policies
             if await self._is_file(share.path):
                 reason = f"unless the bucket's policy shows it, {NEEDS_FORMAT_6}"
                 self._omissions.add(NOUNS["public_shares"], reason, share.path)
-            elif not is_part_of_policy(share.path, share.listing):
+            elif not (has_only_shares and is_part_of_policy(share.path, share.listing)):
                 records.append(_public_share_record(share.path, share, listing=share.listing))
-        for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
-            if (document := await Buckets(self._client).show_policy(name)) is not None:
-                records.append(_public_share_record(f"/{name}", policies.get(f"/{name}"), policy=document))
+        for bucket, document in documents.items():
+            records.append(_public_share_record(bucket, policies.get(bucket), policy=document))
         return records
 
     async def _is_file(self, path: str) -> bool:

@@ -89,6 +89,16 @@ def with_comparison_of_ids(event: WatchEvent, versioned: Sequence[str]) -> Watch
     return event.model_copy(update={"changes": changes})
 
 
+def with_comparison_of_renames(event: WatchEvent) -> WatchEvent:
+    """Have each renamed entry compared at its new path."""
+    changes = []
+    for change in event.changes:
+        changes.append(change)
+        if change.change == "renamed":
+            changes.append(Change(change="reset", path=change.path, author=change.author))
+    return event.model_copy(update={"changes": changes})
+
+
 def changed_paths(change: Change) -> list[str]:
     """Return the paths whose entries a change modifies, including the old path of a rename."""
     return _involved_paths(change) if change.change == "renamed" else [change.path]

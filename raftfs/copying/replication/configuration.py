@@ -20,11 +20,12 @@ from raftfs.copying.portable.configuration import (
     SECTIONS,
     Change,
     compare,
+    ignores_public_acls,
     records_by_key,
     select_paths,
     select_sections,
 )
-from raftfs.copying.portable.configuration_reader import ConfigurationPoller
+from raftfs.copying.portable.configuration_reader import ConfigurationPoller, read_configuration
 from raftfs.copying.portable.configuration_writer import ROUNDS, SCHEDULE_SETTINGS, apply_changes
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication.batch import is_replicated
@@ -45,6 +46,7 @@ _SHARED_SECTIONS: Final[dict[str, Section]] = {
     "shares": "links",
 }
 """The extras of which the standby also has records of its own, which stay. So it stores which ones are copies."""
+_SHARE_SECTIONS: Final[tuple[Section, ...]] = ("links", "public_shares")
 _SECTIONS_SINCE_FORMAT_5: Final = ("cors_origins", "locks", "rules", "bindings")
 _PROTECTIVE_SETTINGS: Final = ("history_age_s", "history_versions", "snapshot_keep_s", "snapshot_locked")
 
@@ -62,6 +64,9 @@ class ConfigurationReplicator:
         self._sections: list[Section] = []
         self._source_poller = ConfigurationPoller(source, ())
         self._target_poller = ConfigurationPoller(target.client, ())
+        self._access_poller = ConfigurationPoller(source, ())  # for what limits anonymous access
+        self._replicated_access: object = None  # what that poller had returned before the last replication
+        self._first_revision: StoreRevision | None = None  # of the source, after its configuration was first read
         self._waiting: dict[tuple[Section, str], tuple[object, StoreRevision]] = {}
         """Each record that waits for files, and a revision of the source from after it was first seen."""
         self._defaults: list[ObjectLockConfig] | None = None  # the standby's default retentions, if they are known
@@ -73,22 +78,27 @@ class ConfigurationReplicator:
 
     async def replicate(self, reached: StoreRevision | None, *, is_final: bool = False) -> None:
         """Copy the configuration to a standby that has the source revision ``reached``, if any. A record for a path
-        waits until the standby has the files to which it applied when it was read, unless ``is_final``."""
+        waits until the standby has the files to which it applied when it was read. If ``is_final``, only anonymous
+        access that was granted during this run still waits."""
         omissions = Omissions()
         self._choose_sections()
         wanted = await self._read_source(omissions)
         present = await self._read_target()
         differences = compare(wanted, present)
         await self._note_waiting_records(differences)
+        if is_final:
+            reached = max(reached or StoreRevision(0), self._first_revision or StoreRevision(0))
+        if await self._revoke_outdated_shares(differences, reached):
+            present = await self._read_target()
+            differences = compare(wanted, present)
         waiting = list[Change]()
         for sections in ROUNDS:
             changes = [one for one in differences if _is_in_round(one, sections)]
             changes = self._select_requested(changes, omissions)
             if "settings" in sections:
                 changes = await self._without_delayed_settings(changes, present, reached, omissions)
-            if not is_final:
-                waiting += [one for one in changes if self._must_wait(one, reached)]
-                changes = [one for one in changes if not self._must_wait(one, reached)]
+            waiting += [one for one in changes if self._must_wait(one, reached, is_final=is_final)]
+            changes = [one for one in changes if not self._must_wait(one, reached, is_final=is_final)]
             if await self._apply(changes, omissions):
                 present = await self._read_target()
                 differences = compare(wanted, present)
@@ -102,6 +112,27 @@ class ConfigurationReplicator:
         self.versioned = sorted(path for path in versioned if not is_replicated(path, unlocked))
         self.locked = [one.path for one in present.locks or () if self._target.copies_versions]
         self._defaults = None
+
+    async def replicate_revocations(self, reached: StoreRevision | None) -> None:
+        """Call this between reading changes of files and applying them, so that none becomes readable through a share
+        that the source had revoked by then, or without its ``ignore_public_acls``."""
+        if "shares" not in self._extras and "policies" not in self._extras:
+            return
+        found = await self._access_poller.read(Omissions())
+        access = (ignores_public_acls(found), found.links, found.public_shares)
+        if access != self._replicated_access:
+            await self.replicate(reached)
+            self._replicated_access = access
+
+    async def _revoke_outdated_shares(self, differences: Sequence[Change], reached: StoreRevision | None) -> bool:
+        """Revoke the shares that the source has revoked, and those whose replacement has to wait. This comes first,
+        because another change may lift what suspends them. Return True if there were any."""
+        outdated = [one for one in differences if one.section in _SHARE_SECTIONS and one.old is not None]
+        revocations = []
+        for change in self._select_requested(outdated, Omissions()):
+            if change.new is None or self._must_wait(change, reached):
+                revocations.append(change._replace(new=None))
+        return await self._apply(revocations, Omissions())  # the last round repeats and reports what fails
 
     # Reading
 
@@ -121,6 +152,8 @@ class ConfigurationReplicator:
             reason = "not selected: use --with all"
             self._source_poller = ConfigurationPoller(self._source, sections, unrequested_reason=reason)
             self._target_poller = ConfigurationPoller(self._target.client, sections)
+            access_sections = [section for section in sections if section in ("settings", *_SHARE_SECTIONS)]
+            self._access_poller = ConfigurationPoller(self._source, access_sections)
 
     async def _read_source(self, omissions: Omissions) -> Configuration:
         """What the source's data format cannot store stays as the standby has it."""
@@ -178,9 +211,11 @@ class ConfigurationReplicator:
                 known = (change.new, revision)
             waiting[change.section, change.key] = known
         self._waiting = waiting
+        if self._first_revision is None:
+            self._first_revision = revision or StoreRevision(0)
 
-    def _must_wait(self, change: Change, reached: StoreRevision | None) -> bool:
-        if not _needs_files(change):
+    def _must_wait(self, change: Change, reached: StoreRevision | None, *, is_final: bool = False) -> bool:
+        if not _needs_files(change) or (is_final and not _may_publish(change)):
             return False
         _, revision = self._waiting.get((change.section, change.key), (None, 0))
         return reached is None or reached < revision
@@ -291,6 +326,16 @@ class ConfigurationReplicator:
                     await apply_changes(target.client, [change], self.omissions)
 
 
+async def list_buckets_without_acls(client: AsyncClient) -> set[str]:
+    """Return the paths of the buckets whose settings suspend public flags."""
+    found = set()
+    for bucket in (await read_configuration(client, Omissions(), ["buckets"])).buckets or ():
+        block = bucket.public_access_block
+        if bucket.ownership == "BucketOwnerEnforced" or (block is not None and block.ignore_public_acls):
+            found.add(bucket.path)
+    return found
+
+
 def _is_in_round(change: Change, sections: Sequence[Section]) -> bool:
     if change.section == "access_policies" and change.new is None:  # its users must give it up first
         return sections == ROUNDS[-1]
@@ -299,11 +344,15 @@ def _is_in_round(change: Change, sections: Sequence[Section]) -> bool:
 
 def _needs_files(change: Change) -> bool:
     """Return True unless a change is harmless for files that are older than the source's. Revoking access is."""
-    if change.section == "history_policies":
+    if change.section == "history_policies" or _may_publish(change):
         return True
-    if change.section in ("links", "public_shares") and change.old is not None:
-        return False
     return change.section in PATH_SECTIONS and change.new is not None
+
+
+def _may_publish(change: Change) -> bool:
+    if change.section == "settings":
+        return change.key == "ignore_public_acls" and not change.new
+    return change.section in _SHARE_SECTIONS and change.new is not None
 
 
 def _weakens_history(change: Change, present: Configuration) -> bool:

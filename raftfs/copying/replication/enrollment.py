@@ -9,7 +9,7 @@ from contextlib import aclosing
 from functools import partial
 
 from raftfs.client import AsyncClient
-from raftfs.common import paths
+from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice
 from raftfs.copying.replication.batch import is_replicated
@@ -35,6 +35,11 @@ def make_file_origin_check(target: Standby) -> OriginCheck | None:
     marker = target.marker
     is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
     return None if is_own else partial(is_empty_or_from_source, target.newest_tree, marker.paths)
+
+
+def _loses_bucket_settings(root: str, old_roots: Sequence[str]) -> bool:
+    bucket = buckets.bucket_of(root)
+    return bucket is not None and is_replicated(bucket, old_roots)
 
 
 class StandbyReplicationSetup:
@@ -98,8 +103,11 @@ class StandbyReplicationSetup:
             raise advice.target_not_empty_error(self.request, path)
         if target.status.is_hidden:
             await undo_unpublished_changes(target, target.marker)
-        goal = marker.goal if marker.revision is None else marker.revision if added else None
-        incomplete = {"revision": None, "time_ms": None, "version_cursor": None} if added else {}
+        # Where only a part of a bucket remains, the comparison removes its public flags.
+        is_narrowed = any(_loses_bucket_settings(root, marker.paths) for root in self._roots)
+        must_compare = bool(added) or (is_narrowed and target.has_format_6)
+        goal = marker.goal if marker.revision is None else marker.revision if must_compare else None
+        incomplete = {"revision": None, "time_ms": None, "version_cursor": None} if must_compare else {}
         failures = SkippedFileList(self._roots, target.status.failures).entries if target.status.failures else None
         await target.commit(
             marker.model_copy(update={"paths": self._roots, "goal": goal} | incomplete),

@@ -17,7 +17,7 @@ from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication import advice, feed, free_space, snapshots
 from raftfs.copying.replication.batch import outermost_paths, replicated_changes, split_into_batches
-from raftfs.copying.replication.configuration import WAITS_FOR_FILES, ConfigurationReplicator
+from raftfs.copying.replication.configuration import WAITS_FOR_FILES, ConfigurationReplicator, list_buckets_without_acls
 from raftfs.copying.replication.enrollment import StandbyReplicationSetup
 from raftfs.copying.replication.extras import ExtrasRequest
 from raftfs.copying.replication.failback.procedure import Failback
@@ -281,7 +281,7 @@ class Replicator:
             listed = await self._snapshots.list_selected()
             goal = self._first_pending_snapshot_revision(listed)
             await self._configuration.remove_outdated_defaults()
-            await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
+            await self._compare_trees(goal)
             self.accepts_loss = False
             self._must_compare = False
             self._retries.restart_backoff_timer()
@@ -290,6 +290,22 @@ class Replicator:
                 await self._versions.start()
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
+
+    async def _compare_trees(self, goal: StoreRevision | None) -> None:
+        """Advance to the snapshot at ``goal``, or to the latest revision. Readers see a snapshot's tree until the next
+        one is complete, so it gets no flags that the source has suspended since. The last comparison adds them."""
+        target = self._target
+        if goal is not None and target.copies_public_flags:
+            target.private_buckets = await list_buckets_without_acls(self._reader.source)
+        try:
+            await replay.update_standby_by_full_diff(
+                self._reader, target, goal, accepts_loss=self.accepts_loss, before_writing=self._replicate_revocations
+            )
+        finally:
+            target.private_buckets = set()
+
+    async def _replicate_revocations(self) -> None:
+        await self._configuration.replicate_revocations(self._target.marker.revision)
 
     async def _skip_intermediate_versions(self, goal: StoreRevision) -> None:
         await replay.fast_forward_standby(self._reader, self._target, goal)
@@ -321,6 +337,7 @@ class Replicator:
         try:
             async with pinned_revision(self._reader.source, await self._next_snapshot_revision()) as goal:
                 if goal > reached:
+                    await self._replicate_revocations()
                     await method(goal)
         except Pruned as error:
             log.info(
@@ -353,6 +370,8 @@ class Replicator:
                 # Listed after the events were read, so that snapshots taken between two of them are included.
                 listed = await self._snapshots.list_selected()
                 await self._configuration.remove_outdated_defaults()
+                if events:
+                    await self._configuration.replicate_revocations(reached)
                 await self._snapshots.replicate(listed, reached)
                 stops = {one.revision for one in listed}  # a batch must end at each snapshot
                 prepared = await replay.prepare_events(reader, target, events)
@@ -396,7 +415,10 @@ class Replicator:
     async def _finish_catching_up(self, listed: list[SnapshotEntry], reached: StoreRevision) -> None:
         await self._configuration.replicate(reached, is_final=True)
         self._snapshots.retry_failures()
+        newest = self._target.status.newest
         await self._snapshots.replicate(listed, reached)
+        if self._target.status.newest != newest:  # a tree without a bucket has ended its shares
+            await self._configuration.replicate(reached, is_final=True)
         await self._report_omissions()
         await self._versions.catch_up(reached, self._configuration.versioned)
         await self._lock_matcher.replicate_locks()

@@ -10,6 +10,7 @@ from typing import Final, Self
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
+from raftfs.common import buckets
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.failures import SkippedFileList
@@ -41,6 +42,7 @@ class Standby:
     - ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies.
     - ``copies_versions``: both clusters support ``follow.versions``.
     - ``locked_at_source``: the source's directories with object lock, if the standby has any default retention.
+    - ``private_buckets``: the buckets that get no public flags for now.
     - ``lost_etags``: what is yet to be added to that field of ``progress``.
     """
 
@@ -49,9 +51,10 @@ class Standby:
         self.has_format_6 = False
         self.copies_versions = False
         self.locked_at_source: list[str] = []
+        self.private_buckets = set[str]()
         self.lost_etags = 0
         self._unstored_progress = Progress()  # before data format 6
-        self._has_warned_of_public_files = False
+        self._warned_of = set[str]()  # the reasons why public files are private here
 
     @classmethod
     async def load(cls, client: AsyncClient) -> Self:
@@ -116,17 +119,28 @@ class Standby:
     def newest_tree(self) -> RemoteTree:
         return RemoteTree(self.client, self.status.newest)
 
+    @property
+    def copies_public_flags(self) -> bool:
+        return self.has_format_6 and "policies" in self.status.copied.extras
+
+    def has_whole_bucket(self, path: str) -> bool:
+        """Return True if the settings that can suspend the public flag of a replicated path are replicated too."""
+        return is_replicated(buckets.bucket_of(path) or path, self.marker.paths)
+
     def may_publish(self, path: str) -> bool:
-        """Return True if the copy of a public entry is public too, and warn otherwise."""
-        if self.has_format_6 and "policies" in self.status.copied.extras:
-            return True
-        if not self._has_warned_of_public_files:
-            self._has_warned_of_public_files = True
-            log.warning(
-                "public files such as %s are private on the target: replicating their flags needs data format 6 and "
-                "--with policies. Add --compare for the files that are already replicated",
-                path,
+        """Return True if the copy of a public entry is public too, and warn if it will stay private."""
+        if not self.has_whole_bucket(path):
+            reason = "only a part of their bucket is replicated, without the settings that limit public access"
+        elif not self.copies_public_flags:
+            reason = (
+                "replicating their flags needs data format 6 and --with policies. Add --compare for the files that "
+                "are already replicated"
             )
+        else:
+            return (buckets.bucket_of(path) or path) not in self.private_buckets
+        if reason not in self._warned_of:
+            self._warned_of.add(reason)
+            log.warning("public files such as %s are private on the target: %s", path, reason)
         return False
 
     def failures(self) -> SkippedFileList:

@@ -37,6 +37,8 @@ _SECTIONS: Final[tuple[Section, ...]] = (*ACCESS_SECTIONS, "rules", "quotas")
 _LOCAL_FIELDS: Final = frozenset({"last_used_ms", "owner", "ancestors", "suspended", "parent_grants"})
 """They can differ between a record and its copy, or they follow from other records."""
 
+_IGNORE_ACLS: Final = "ignore_public_acls"
+
 _DIFFERS: Final = "it differs on {}, and the other cluster's replaces it: repeat any revocation there"
 _ADDED: Final = "{} lacks it and now gets it: if it was revoked or deleted there, do so on the other cluster too"
 _ONLY_OLD: Final = "only {} has it, where it stays valid: revoke it there, or create it on the other cluster"
@@ -46,12 +48,14 @@ _NOT_MERGED: Final = "its change on {} could not be merged ({}): repeat it on th
 
 async def fingerprint_configuration(client: AsyncClient) -> dict[str, dict[str, str]]:
     """Return ``Progress.promoted_with`` for a standby that is about to be promoted."""
-    configuration = await read_configuration(client, Omissions(), _SECTIONS)
-    return {
+    configuration = await read_configuration(client, Omissions(), ("settings", *_SECTIONS))
+    digests: dict[str, dict[str, str]] = {
         section: {key: _fingerprint(record) for key, record in records.items()}
         for section in _SECTIONS
         if (records := records_by_key(configuration, section)) is not None
     }
+    digests["settings"] = {_IGNORE_ACLS: str(ignores_public_acls(configuration))}
+    return digests
 
 
 def _fingerprint(record: NamedRecord | PathRecord) -> str:
@@ -107,8 +111,18 @@ class AccessMerge:
                 await self._merge(change, theirs, ours)
             if changes and not self._dry_run:
                 ours = await _read(self._promoted, roots)
-        if ignores_public_acls(theirs) and not ignores_public_acls(ours) and "settings" in self._status.copied.extras:
-            self._report.add(NOUNS["settings"], _DIFFERS.format(self._report.name), "ignore_public_acls")
+        if ignores_public_acls(theirs) and not ignores_public_acls(ours):
+            await self._merge_ignoring_of_acls()
+
+    async def _merge_ignoring_of_acls(self) -> None:
+        """Merge the setting if the old source has turned it on, rather than the promoted cluster off."""
+        extras = self._status.copied.extras
+        change = Change("settings", _IGNORE_ACLS, 0, 1)
+        was_off = self._base.get("settings", {}).get(_IGNORE_ACLS) == str(False)
+        if was_off and self._is_continuous and ("settings" in extras or "policies" in extras):
+            await self._apply(change, "changed")
+        elif "settings" in extras:
+            self._note(change, _DIFFERS)
 
     async def _merge(self, change: Change, theirs: Configuration, ours: Configuration) -> None:
         base = self._base.get(change.section, {}).get(change.key)

@@ -4,7 +4,7 @@ comparison. Each is one step, after which the standby marker has the new source 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
@@ -18,6 +18,7 @@ from raftfs.client.http.responses import read_response
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
+from raftfs.compatibility.formats import Since
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.version_export import read_histories
 from raftfs.copying.replication import feed
@@ -32,6 +33,7 @@ from raftfs.copying.replication.batch import (
     outermost_paths,
     replicated_changes,
     with_comparison_of_ids,
+    with_comparison_of_renames,
 )
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, SourceReader
@@ -56,7 +58,9 @@ _CHANGED_PATHS_MAX: Final = 5000  # above this, comparing the whole tree is fast
 
 
 async def prepare_events(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> Sequence[WatchEvent]:
-    """Return the events, changed so that applying them gives every version the ID that it has at the source."""
+    """Return the events, changed so that applying them gives every version the source's ID and public flag."""
+    if await _renames_may_differ(reader, target, events):
+        events = [with_comparison_of_renames(event) for event in events]
     if target.copies_versions:
         events = await _with_harmless_markers(reader, target, events)
     arrivals = [one for event in events for one in event.changes if may_change_version_ids(one)]
@@ -68,6 +72,14 @@ async def prepare_events(reader: SourceReader, target: Standby, events: Sequence
             if buckets.VERSIONING_KEY in (await reader.source.stat(bucket)).metadata:
                 versioned.append(bucket)
     return [with_comparison_of_ids(event, versioned) for event in events]
+
+
+async def _renames_may_differ(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> bool:
+    """Return True if a file that is moved back to where it was public becomes public in only one of the clusters."""
+    if not target.copies_public_flags or all(one.change != "renamed" for event in events for one in event.changes):
+        return False
+    formats = [(await site.admin.cluster.status()).format or 0 for site in (reader.source, target.client)]
+    return Since.PUBLIC_VERSIONS <= min(formats) < Since.ENDING_PUBLIC_ACCESS <= max(formats)
 
 
 async def _with_harmless_markers(
@@ -168,13 +180,21 @@ async def try_replay_rename_or_copy(target: Standby, change: Change, goal: Store
 
 
 async def update_standby_by_full_diff(
-    reader: SourceReader, target: Standby, goal: StoreRevision | None, *, accepts_loss: bool = False
+    reader: SourceReader,
+    target: Standby,
+    goal: StoreRevision | None,
+    *,
+    accepts_loss: bool = False,
+    before_writing: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Compare the whole tree, and update the standby to match the source at revision ``goal`` (None for the latest).
+    ``before_writing`` is called once that revision is chosen.
     Raises Pruned, and Diverged if the source has lost changes and ``accepts_loss`` is not set."""
     async with pinned_revision(reader.source, goal) as goal, pinned_revision(target.client, target.status.newest):
         known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
         timeline = (await reader.source._bookmark_at(goal, known)).timeline
+        if before_writing is not None:
+            await before_writing()
         if target.marker.revision is None:  # a partial initial copy also depends on this timeline
             await target.commit(target.copy_marker_with(goal=goal, timeline=timeline))
         marker, step = target.marker, ReplicationStep(reader, target, goal)

@@ -148,7 +148,10 @@ class ReplicationStep:
     def _wants_public(self, new: TreeEntry, old: TreeEntry | None = None) -> bool:
         if not new.public:
             return False
-        return (old is not None and old.public) or self._is_undo or self._target.may_publish(new.path)
+        if self._is_undo:  # readers see this entry already
+            return True
+        is_kept = old is not None and old.public and self._target.has_whole_bucket(new.path)
+        return is_kept or self._target.may_publish(new.path)
 
     async def commit_partial_step(self) -> None:
         """Commit the changes so far, hidden from readers. Only the initial copy is visible while incomplete."""
@@ -203,10 +206,18 @@ class ReplicationStep:
                 await self._add_directory_or_attributes(new, item.old)
             self._attribute_to(new.author)
             self._copy_dates_of(new)
+            self._publish_reverted_file(new)
             self.newest_ms = max(self.newest_ms, new.modified_ms)
         self._rewritten.clear()
         if self._is_split and self._file_bytes >= _FETCH_GROUP_BYTES:
             await self._commit_partial_transaction()
+
+    def _publish_reverted_file(self, entry: TreeEntry) -> None:
+        """Since data format 10, a reverted file is private, although readers have never seen it change."""
+        if entry.public and isinstance(self._txn.operations[-1], RevertOperation):
+            self._txn.set_public(entry.path, True)
+            self._attribute_to(entry.author)
+            self._copy_dates_of(entry)
 
     def _copy_dates_of(self, entry: TreeEntry) -> None:
         """Give the result of the last operation the creation and modification times of the source's entry."""
@@ -277,7 +288,8 @@ class ReplicationStep:
             await self._commit_if_transaction_full(1, json_bytes)
             self._txn.write(path, content, content_type=kind, metadata=metadata, parents=True, public=public)
         elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
-            await self._commit_if_transaction_full(1, json_bytes)
+            count = 2 if public else 1  # with ``_publish_reverted_file``
+            await self._commit_if_transaction_full(count, count * json_bytes)
             self._txn.operations.append(RevertOperation(path=path, revision=old.revision))
         elif len(content) == 1 and isinstance(held := content[0], Held):  # one upload has the whole file
             await self._commit_if_transaction_full(1, json_bytes)

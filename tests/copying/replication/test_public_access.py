@@ -1,0 +1,239 @@
+"""What anonymous clients can read on a standby: never more than on the source, and in the end the same."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from raftfs import errors
+from raftfs.client import AsyncClient
+from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote
+from tests.copying.replication.clusters import interrupt_large_change
+from tests.copying.replication.standby_checker import catch_up
+
+ALL = {"extras": ["all"]}
+IGNORE_ACLS = {"public_access_block": {"ignore_public_acls": True}}
+SLOW = [ScheduledRateLimit(10)]
+LARGE = bytes(10_000_000)  # it does not arrive at that rate
+
+
+@pytest.fixture
+async def sites(clusters) -> tuple[AsyncClient, AsyncClient]:
+    return await clusters.new("a", auth=True), await clusters.new("b", auth=True)
+
+
+async def is_readable(site: AsyncClient, path: str) -> bool:
+    try:
+        async with AsyncClient(site.options.endpoints, token=None) as visitor:
+            await visitor.read(path)
+    except (errors.Unauthorized, errors.Forbidden, errors.NotFound):
+        return False
+    return True
+
+
+@asynccontextmanager
+async def replicating(source: AsyncClient, target: AsyncClient, **options) -> AsyncIterator[None]:
+    running = asyncio.create_task(follow(source, target, **ALL, **options))
+    try:
+        yield
+    finally:
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+        for lease in await target.leases.list():
+            await target.leases.release(lease.name)
+
+
+async def delete_shares(site: AsyncClient) -> None:
+    for share in await site.shares.list():
+        await site.shares.delete(share.name)
+
+
+async def wait_for_file(site: AsyncClient, path: str) -> None:
+    async with asyncio.timeout(30):
+        while not await site.exists(path):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("restriction", [IGNORE_ACLS, {"ownership": "BucketOwnerEnforced"}])
+async def test_flags_need_the_whole_bucket(sites, restriction, caplog):
+    source, target = sites
+    for bucket in ("part", "whole"):
+        await source.write(f"/{bucket}/d/f", b"", parents=True, public=True)
+        await source.buckets.set(bucket, **restriction)
+    await catch_up(sites, ["/part/d", "/whole"], **ALL)
+    assert [await is_readable(target, path) for path in ("/part/d/f", "/whole/d/f")] == [False, False]
+    assert "only a part of their bucket" in caplog.text
+
+    await source.buckets.set("whole", **dict.fromkeys(restriction))
+    await catch_up(sites, ["/part/d", "/whole"])
+    assert await is_readable(target, "/whole/d/f")
+
+
+async def test_flags_end_when_only_a_part_of_their_bucket_is_still_replicated(sites):
+    source, target = sites
+    await source.write("/site/d/f", b"", parents=True, public=True)
+    await catch_up(sites, ["/site"], **ALL)
+    await source.buckets.set("site", **IGNORE_ACLS)
+    await catch_up(sites, ["/site/d"], change_paths=True)
+    assert not await is_readable(target, "/site/d/f")
+
+
+@pytest.mark.parametrize("restriction", ["share", "link", "setting"])
+async def test_restrictions_arrive_before_later_files(sites, restriction):
+    source, target = sites
+    await source.write("/site/old", b"", parents=True)
+    if restriction != "setting":
+        await source.shares.create("/site", public=restriction == "share")
+    await catch_up(sites, **ALL)
+    async with replicating(source, target):
+        await source.write("/site/started", b"")
+        await wait_for_file(target, "/site/started")
+        await asyncio.sleep(0.3)  # it has polled the configuration
+        if restriction == "setting":
+            await source.admin.cluster.set_settings({"ignore_public_acls": 1})
+        else:
+            await delete_shares(source)
+        await source.write("/site/new", b"", public=restriction == "setting")
+        await wait_for_file(target, "/site/new")
+        assert not await is_readable(target, "/site/new")
+        assert await target.shares.list() == []
+
+
+@pytest.mark.parametrize("grant", ["share", "setting"])
+async def test_wider_access_waits_for_earlier_changes(sites, grant):
+    source, target = sites
+    await source.write("/site/secret", b"", parents=True, public=grant == "setting")
+    await source.admin.cluster.set_settings({"ignore_public_acls": 1})
+    if grant == "share":
+        await source.shares.create("/site", public=True)
+    await catch_up(sites, **ALL)
+
+    await source.write("/site/secret", LARGE)
+    if grant == "share":
+        await delete_shares(source)
+        await source.shares.create("/site", public=True, listing=False)
+    else:
+        await source.admin.cluster.set_settings({"ignore_public_acls": 0})
+    async with replicating(source, target, rates=SLOW):
+        async with asyncio.timeout(30):
+            while not await target.leases.list():  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        await asyncio.sleep(1)  # it begins with the configuration
+        assert not await is_readable(target, "/site/secret")
+    await catch_up(sites)
+    assert await target.shares.list() == await source.shares.list()
+    assert (await target.admin.cluster.settings()).ignore_public_acls == (grant == "share")
+
+
+async def test_one_run_does_not_publish_files_that_were_deleted_during_it(sites):
+    source, target = sites
+    await source.write("/site/secret", b"", parents=True)
+    await catch_up(sites, **ALL)
+    await source.write("/site/slow", bytes(40_000))
+    await source.write("/site/slower", bytes(40_000))
+    running = asyncio.create_task(catch_up(sites, rates=[ScheduledRateLimit(20_000)]))
+    await asyncio.sleep(1)
+    await source.remove("/site/secret")
+    await source.shares.create("/site", public=True)
+    await running
+    assert not await is_readable(target, "/site/secret")
+    await catch_up(sites)
+    assert await is_readable(target, "/site/slow")
+
+
+@pytest.mark.parametrize("formats", [(9, 9), (9, 10), (10, 9), (10, 10)], ids=str)
+async def test_standby_converges(clusters, formats):
+    source = await clusters.new("a", "/site/old", version=formats[0], auth=True)
+    target = await clusters.new("b", version=formats[1], auth=True)
+    moved = ["/flags/moved", "/flags/directory/f", "/flags/deleted"]
+    for path in moved:
+        await source.write(path, b"", parents=True, public=True)
+    await source.shares.create("/site", public=True)
+    await catch_up((source, target), **ALL)
+    assert await is_readable(target, "/site/old")
+
+    await source.buckets.delete("site", force=True)
+    await source.buckets.create("site")
+    await source.write("/site/new", b"")
+    await source.shares.create("/site", public=True)
+    for path in ("/flags/moved", "/flags/directory"):
+        await source.rename(path, "/flags/away")
+        await source.rename("/flags/away", path)
+    await source.remove("/flags/deleted")
+    await source.undelete("/flags/deleted")
+    await catch_up((source, target))
+    for path in ("/site/new", *moved):
+        assert await is_readable(target, path) == await is_readable(source, path), path
+
+
+async def test_shares_of_a_source_with_format_5_arrive_beside_its_policy(clusters):
+    source = await clusters.new("a", "/site/policy/f", "/site/shared/f", "/site/private", version=5, auth=True)
+    target = await clusters.new("b", auth=True)
+    statement = {
+        "Effect": "Allow",
+        "Principal": "*",
+        "Action": "s3:GetObject",
+        "Resource": "arn:aws:s3:::site/policy/*",
+    }
+    await source.buckets.set_policy("site", json.dumps({"Statement": [statement]}))
+    await source.shares.create("/site/shared", public=True)
+    await catch_up((source, target), **ALL)
+    paths = ("/site/policy/f", "/site/shared/f", "/site/private")
+    assert [await is_readable(target, path) for path in paths] == [True, True, False]
+
+
+async def test_rollback_keeps_files_public(sites):
+    source, target = sites
+    await source.buckets.create("site", versioning="Enabled")
+    await source.write("/site/0", b"public", public=True)
+    await source.write("/site/private", b"")
+    await catch_up(sites, ["/site"], **ALL)
+    await interrupt_large_change(source, target, "/site")
+    await promote(target)
+    assert await target.read("/site/0") == b"public"
+    assert [await is_readable(target, path) for path in ("/site/0", "/site/private")] == [True, False]
+
+
+async def test_snapshot_from_before_a_bucket_leaves_it_public(sites):
+    source, target = sites
+    await source.write("/other/f", b"", parents=True)
+    earlier = await source.revision()
+    await source.write("/site/f", b"", parents=True)
+    await source.write("/flags/f", b"", parents=True, public=True)
+    await source.shares.create("/site", public=True)
+    await catch_up(sites, **ALL)
+    await source.snapshots.create("late", revision=earlier)
+    await catch_up(sites)
+    assert [await is_readable(target, path) for path in ("/site/f", "/flags/f")] == [True, True]
+
+
+async def test_initial_copy_of_a_snapshot_has_no_flags_that_were_suspended_since(sites):
+    source, target = sites
+    await source.write("/site/f", b"", parents=True, public=True)
+    await source.snapshots.create("before")
+    await source.buckets.set("site", **IGNORE_ACLS)
+    await source.write("/site/large", LARGE)
+    async with replicating(source, target, rates=SLOW):
+        await wait_for_file(target, "/site/f")
+        assert not await is_readable(target, "/site/f")
+    await catch_up(sites)
+    assert not await is_readable(target, "/site/f")
+
+
+@pytest.mark.parametrize("changed", ["old source", "promoted cluster"])
+async def test_failback_merges_that_acls_are_ignored(sites, changed):
+    old, new = sites
+    await old.write("/site/f", b"", parents=True, public=True)
+    await old.admin.cluster.set_settings({"ignore_public_acls": int(changed == "promoted cluster")})
+    await catch_up(sites, **ALL)
+    await promote(new)
+    await old.admin.cluster.set_settings({"ignore_public_acls": 1})
+    await new.admin.cluster.set_settings({"ignore_public_acls": 0})
+    await fail_back(new, old)
+    await catch_up((new, old))
+    for site in sites:
+        assert await is_readable(site, "/site/f") == (changed == "promoted cluster")
