@@ -38,7 +38,7 @@ NEEDS = {
     "raftfs/models/*": "test-cluster test-clients api versions",
     "raftfs/server/consensus/*": "test-cluster searches nemesis planted power",
     "raftfs/server/chunks/*": "test-cluster searches nemesis power",
-    "raftfs/server/state/*": "test-cluster test-clients searches interfaces recovery power",
+    "raftfs/server/state/*": "test-cluster test-clients searches interfaces exposure recovery power",
     "raftfs/server/service/*": "test-cluster test-clients searches nemesis power aging day tests/server/service",
     "raftfs/server/api/*": "test-cluster test-clients api general tests/server/api tests/system/security",
     "raftfs/server/frontend/*": "test-cluster api general nemesis tests/server/frontend tests/system/faults",
@@ -46,7 +46,7 @@ NEEDS = {
     "raftfs/server/offline/*": "test-cluster tests/server/offline tests/system/corruption tests/system/operations",
     "raftfs/server/dashboard/*": "test-cluster tests/server/dashboard",
     "raftfs/interfaces/s3/*": (
-        "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security "
+        "test-cluster test-clients general providers interfaces exposure tests/interfaces/s3 tests/system/security "
         "tests/system/s3_linearizability"
     ),
     "raftfs/interfaces/webdav/*": "test-cluster interfaces tests/interfaces/webdav",
@@ -55,7 +55,7 @@ NEEDS = {
     "raftfs/client/synchronization/*": "test-cluster syncs windows tests/client tests/cli",
     "raftfs/client/*": "test-cluster test-clients interfaces syncs windows versions tests/client tests/system/faults",
     "raftfs/copying/backup/*": "test-cluster test-clients recovery syncs tests/copying/backup tests/system/operations",
-    "raftfs/copying/replication/*": "test-cluster test-clients recovery sites tests/copying/replication",
+    "raftfs/copying/replication/*": "test-cluster test-clients recovery sites exposure tests/copying/replication",
     "raftfs/copying/migration/*": "test-cluster test-clients recovery providers",
     "raftfs/copying/*": "test-cluster test-clients recovery providers sites searches",
     "raftfs/fsspec/*": "test-cluster data windows tests/fsspec",
@@ -91,6 +91,7 @@ NEEDS = {
     "tests/system/client_faults/*": "test-cluster syncs",
     "tests/system/conformance/*": "api",
     "tests/system/ecosystem/*": "data",
+    "tests/system/exposure/*": "test-cluster exposure",
     "tests/system/interfaces/*": "test-cluster interfaces",
     "tests/system/nemesis/*": "planted",
     "tests/system/powercut/*": "power",

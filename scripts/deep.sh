@@ -14,7 +14,7 @@ searches() { # all tests marked `deep` that no other part runs, with new random 
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
         --ignore tests/copying/replication/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
         --ignore tests/system/client_faults --ignore tests/system/alerts --ignore tests/system/ordinary_day \
-        --ignore tests/docs/test_documents.py "$@"
+        --ignore tests/system/exposure --ignore tests/docs/test_documents.py "$@"
 }
 
 run_part() {
@@ -69,6 +69,10 @@ interfaces() { # the model checker across all interfaces, and the bugs of an ear
         "$bin/python" -m pytest -m deep tests/system/interfaces
 }
 
+exposure() { # the model checker of public access, and the faults of an earlier release that it must find
+    "$bin/python" -m tests.system.exposure --episodes 200 && "$bin/python" -m pytest -m deep tests/system/exposure
+}
+
 aging() { # a simulated year, and leaks that its verdict must find
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m tests.system.aging --days 365 && "$bin/python" -m pytest -m deep tests/system/aging
@@ -121,7 +125,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging day alerts syncs machines kubernetes packages windows data versions pythons}"; do
+for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces exposure aging day alerts syncs machines kubernetes packages windows data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         run_part "$name" || failed+=("$name")

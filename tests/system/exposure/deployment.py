@@ -1,0 +1,120 @@
+"""The processes under test: a cluster with access control and an S3 gateway, and a spare one for copies of it."""
+
+from __future__ import annotations
+
+import io
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+from unittest import mock
+
+import urllib3
+
+from raftfs import LocalCluster
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs_cli.main import run
+from tests.support.clusters import SMALL_RESERVE_BYTES, wait_until
+from tests.support.s3_requests import Key, Request, element
+from tests.system.exposure.differences import Difference, Kind
+
+CONFIDENTIAL = "confidential"
+"""A word in every tag and CORS rule."""
+_TIMEOUT_S = 120
+_USAGE_ERROR = 2
+
+
+class Outcome(NamedTuple):
+    """The result of a command or an S3 request. ``error`` is standard error, or S3's error code."""
+
+    succeeded: bool
+    output: str
+    error: str
+
+    def expect(self, success: bool = True) -> bool:
+        """Raise Difference unless the outcome is the predicted one. Return True if the request succeeded."""
+        if self.succeeded != success:
+            raise Difference(Kind.ACCEPTED if self.succeeded else Kind.REJECTED, f"{self.output} {self.error}")
+        return self.succeeded
+
+
+class Site:
+    """A running cluster, with an administrator's clients and an anonymous one."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.cluster = stack.enter_context(LocalCluster(1, s3=True, auth=True, reserve_bytes=SMALL_RESERVE_BYTES))
+        self.fs = stack.enter_context(self.cluster.client(deadline_s=_TIMEOUT_S))
+        self.anonymous = stack.enter_context(urllib3.PoolManager(retries=False, timeout=_TIMEOUT_S))
+        self.url = self.cluster.url
+        self.s3_url = self.cluster.url_of("s3")
+        variables = self.cluster.s3_environment
+        self.key = Key(self.s3_url, variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
+        self._wait_for_format()
+
+    def _wait_for_format(self) -> None:
+        with self.cluster.client() as fs:
+            wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
+
+    def reset(self) -> None:
+        self.anonymous.clear()
+        self.cluster.reset()
+        self._wait_for_format()
+
+    def command(self, *words: str | Path, **variables: str) -> Outcome:
+        """Run ``raftfs`` in this process, which saves its start-up time."""
+        output = io.TextIOWrapper(io.BytesIO(), write_through=True)
+        error = io.TextIOWrapper(io.BytesIO(), write_through=True)
+        environment = self.cluster.environment | variables
+        with mock.patch.dict(os.environ, environment), redirect_stdout(output), redirect_stderr(error):
+            code = run([str(word) for word in words])
+        outcome = Outcome(code == 0, output.buffer.getvalue().decode(), error.buffer.getvalue().decode())
+        assert code != _USAGE_ERROR, outcome.error  # even a step that may fail must be a valid command
+        return outcome
+
+    def s3(self, method: str, target: str, body: str = "", headers: dict[str, str] | None = None) -> Outcome:
+        response = self.key.send(Request(method, target, body, headers or {}))
+        text = response.data.decode()
+        if response.status >= 500 and response.status != 501:
+            raise Difference(Kind.SERVER_ERROR, f"{method} {target}: {text}")
+        if response.status >= 300:
+            return Outcome(False, text, element(response, "Code"))
+        return Outcome(True, text, "")
+
+
+class Deployment:
+    def __init__(self, stack: ExitStack, scratch: Path) -> None:
+        self._stack = stack
+        self._spare: Site | None = None
+        self.scratch = scratch
+        self.main = Site(stack)
+
+    def empty_spare(self) -> Site:
+        """Return the second cluster, without anything that an earlier step has copied to it."""
+        if self._spare is None:
+            self._spare = Site(self._stack)
+        else:
+            self._spare.reset()
+        return self._spare
+
+    @cached_property
+    def backup_recipient(self) -> str:
+        """The public key of ``backup_identity``, with which a backup includes share links."""
+        created = self.main.command("backup", "keygen", self.backup_identity)
+        created.expect()
+        return created.output.strip()
+
+    @property
+    def backup_identity(self) -> Path:
+        return self.scratch / "backup.key"
+
+
+@contextmanager
+def deploy() -> Iterator[Deployment]:
+    with ExitStack() as stack:
+        scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="exposure-"))
+        # The commands must not use the saved connections and sessions of the user.
+        stack.enter_context(mock.patch.dict(os.environ, XDG_STATE_HOME=scratch, XDG_CONFIG_HOME=scratch))
+        yield Deployment(stack, Path(scratch))

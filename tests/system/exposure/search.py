@@ -1,0 +1,106 @@
+"""Runs random episodes, and compares the cluster with the model after each step."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from tests.system.exposure import anonymous, displays
+from tests.system.exposure.actions import ACTIONS
+from tests.system.exposure.actions.acls import PUBLIC, CreateBucket, Upload
+from tests.system.exposure.actions.base import Action, NoEffect
+from tests.system.exposure.deployment import Deployment
+from tests.system.exposure.differences import Difference
+from tests.system.exposure.episode import Episode
+
+COMPARISONS: dict[str, Callable[[Episode], None]] = {
+    "access": anonymous.compare_access,
+    "settings": anonymous.compare_settings,
+    "acls": displays.compare_acls,
+    "policies": displays.compare_policies,
+    "find": displays.compare_find,
+    "stat": displays.compare_stat,
+    "bucket-show": displays.compare_bucket_show,
+}
+STEPS_PER_EPISODE = 40
+_SHARE_OF_ACTIONS = 0.6
+"""Each episode leaves some actions out, so that the others meet more often."""
+
+
+@dataclass(frozen=True)
+class Scope:
+    """``actions`` are names, or variants such as ``Move:bucket``. The default is all of them."""
+
+    actions: Sequence[str] = ()
+    comparisons: Sequence[str] = tuple(COMPARISONS)
+
+
+@dataclass
+class Result:
+    """The seed of an episode determines its steps, whichever episodes have run before."""
+
+    seed: int
+    steps: list[Action] = field(default_factory=list)
+    counts: Counter[str] = field(default_factory=Counter)
+    """The steps that had an effect, by variant."""
+    difference: Difference | None = None
+
+    def __str__(self) -> str:
+        lines = [f"{number:3} {step}" for number, step in enumerate(self.steps, 1)]
+        return "\n".join([f"episode with --seed {self.seed}:", *lines, str(self.difference or "no difference")])
+
+
+def _first_steps(episode: Episode) -> Iterator[Action]:
+    left, right = episode.names
+    yield CreateBucket(left, None, "new")
+    yield Upload(f"{left}/x", None)
+    yield Upload(f"{left}/d/x", PUBLIC)
+    yield CreateBucket(right, None, "new")
+    yield Upload(f"{right}/e/x", None)
+
+
+def _random_steps(episode: Episode, chance: random.Random, scope: Scope) -> Iterator[Action]:
+    """Choose an action by its weight, then one of its variants, and then its arguments."""
+    selected = scope.actions or [name for name in ACTIONS if chance.random() < _SHARE_OF_ACTIONS]
+    actions = [action for name, action in ACTIONS.items() if any(one.partition(":")[0] == name for one in selected)]
+    for _ in range(STEPS_PER_EPISODE):
+        possible = {}
+        for action in actions:
+            steps = [one for one in action.candidates(episode) if {action.__name__, one.variant} & set(selected)]
+            if steps:
+                possible[action] = steps
+        if not possible:
+            return
+        (action,) = chance.choices(list(possible), [one.weight for one in possible])
+        variant = chance.choice(sorted({step.variant for step in possible[action]}))
+        yield chance.choice([step for step in possible[action] if step.variant == variant])
+
+
+def run_episode(deployment: Deployment, seed: int, scope: Scope) -> Result:
+    """Stop at the first difference, after which the model no longer describes the cluster."""
+    episode = Episode(deployment, seed)
+    result = Result(seed)
+    try:
+        for step in _first_steps(episode):
+            result.steps.append(step)
+            step.apply(episode)
+            episode.finish_step()
+        for step in _random_steps(episode, random.Random(seed), scope):
+            result.steps.append(step)
+            try:
+                step.apply(episode)
+                result.counts[step.variant] += 1
+            except NoEffect:
+                pass
+            episode.finish_step()
+            for name in scope.comparisons:
+                COMPARISONS[name](episode)
+    except Difference as difference:
+        result.difference = difference
+    except Exception as error:
+        error.add_note(str(result))
+        raise
+    episode.clean_up()
+    return result
