@@ -252,10 +252,7 @@ def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Pa
         store.back_up(tmp_path / "b")
     finally:
         store.root.admin.cluster.set_settings({"ignore_public_acls": 0})
-    other.s3.create_bucket(Bucket="private")
-    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::private/*"}
-    other.s3.put_bucket_policy(Bucket="private", Policy=json.dumps({"Statement": statement}))
-    other.root.remove("/private", recursive=True)
+    other.root.shares.create("/", public=True)
 
     with pytest.raises(errors.Conflict, match="would publish restored files") as rejected:
         other.restore(tmp_path / "b", "/private")
