@@ -207,8 +207,9 @@ def _is_unchanged(pair: _EntryPair) -> bool:
     if pair.wanted.type == pair.current.type == "directory" and is_bucket_path(pair.path):
         pair.wanted.metadata = without_reserved_keys(pair.wanted.metadata)
         pair.current.metadata = without_reserved_keys(pair.current.metadata)
-    has_same_flag = pair.wanted.type == "directory" or pair.wanted.public == pair.current.public
-    return is_same_entry(pair.wanted, pair.current) and has_same_flag
+    # A rollback ends a public flag that was set since, but never sets one.
+    was_published = pair.wanted.type == "file" and pair.current.public and not pair.wanted.public
+    return is_same_entry(pair.wanted, pair.current) and not was_published
 
 
 def _leave_out_unknown_states(

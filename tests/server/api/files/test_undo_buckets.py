@@ -94,7 +94,7 @@ async def test_a_bucket_that_was_created_again_without_its_configuration_is_repo
     assert results(await admin.history.undo("thief", since=since)) == {"/docs/plan": "restored", "/docs": "skipped"}
 
 
-async def test_public_flags_are_reverted(site: Site) -> None:
+async def test_public_flags_are_removed_but_never_restored(site: Site) -> None:
     _, admin, thief, _ = site
     await admin.write("/site/logo", b"1", parents=True, public=True)
     await admin.write("/site/page", b"2", public=True)
@@ -103,5 +103,8 @@ async def test_public_flags_are_reverted(site: Site) -> None:
     await thief.shares.set_public("/site/logo", False)
     await thief.write("/site/page", b"defaced")
     names = ["/site/secret", "/site/logo", "/site/page"]
-    assert results(await admin.history.undo("thief", since=since)) == dict.fromkeys(names, "restored")
-    assert [(await admin.stat(name)).public for name in names] == [False, True, True]
+    undone = await admin.history.undo("thief", since=since)
+    assert results(undone) == {"/site/secret": "restored", "/site/logo": "skipped", "/site/page": "restored"}
+    assert {one.path for one in undone.changes if "is not restored" in one.detail} == {"/site/logo", "/site/page"}
+    assert [(await admin.stat(name)).public for name in names] == [False, False, False]
+    assert results(await admin.history.undo("thief", since=since)) == {"/site/logo": "skipped"}

@@ -32,7 +32,6 @@ from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.reads.listings import list_key_page, without_ended_flags
 from tests.server.state.driver import Driver
 from tests.server.state.versioning.support import must, versioned_bucket
-from tests.support.empty_state import create_state_if_missing
 
 FILE = "/b/d/f"
 
@@ -40,7 +39,6 @@ FILE = "/b/d/f"
 @pytest.fixture
 def old_driver(tmp_path):
     """A store in the last format in which shares outlast their bucket, and flags return."""
-    create_state_if_missing(tmp_path / "old.db")
     with Driver(tmp_path / "old.db", partial(StateMachine, version=9)) as driver:
         yield driver
 
