@@ -26,7 +26,7 @@ APPLICATION_SECTIONS = {
     "Archives and thumbnails": ("archive", "thumbnails"),
     "Versions and retention": ("bookmark", "copy-version", "forget", "version-tags", "retention", "legal-hold"),
     "S3 keys": ("delete-keys", "directory-keys"),
-    "Sharing": ("public", "shares", "share", "link"),
+    "Sharing": ("public", "public-access", "public-entries", "shares", "share", "link"),
     "Leases and locks": ("leases", "lease", "waiters", "locks"),
     "Sign-in and personal keys": ("whoami", "providers", "provider", "session", "keys", "key", "temporary-keys"),
 }

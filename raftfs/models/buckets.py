@@ -262,8 +262,8 @@ class Bucket(_Response):
     - ``history_policy``: the policy that applies to the bucket. Without one, it has only the cluster's history.
     - ``public``: the bucket has the ACL ``public-read``, which lets anyone list and read it.
     - ``policy``: the JSON text of its S3 bucket policy.
-    - ``is_public``: the ACL or the policy is in effect, so at least some objects can be read or written without a
-      token. The ACLs of single objects are not considered.
+    - ``is_public``: its ACL, its policy or a public share is in effect, so at least some objects can be read or written
+      without a token. ``GET /v1/public/{path}`` names them, and also searches the ACLs of single objects.
     - ``quota``: its usage and limits.
     """
 

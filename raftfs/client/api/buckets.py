@@ -134,7 +134,8 @@ class Buckets(Namespace[C]):
 
     @call(was="set_bucket_policy")
     async def set_policy(self, bucket: str, document: str | None) -> None:
-        """Replace a bucket's S3 policy atomically; None deletes it. Raises NotFound, InvalidRequest."""
+        """Replace a bucket's S3 policy atomically. None deletes it, and revokes the public shares in the bucket, except
+        its ACL. Raises NotFound, InvalidRequest."""
         if document is not None:
             request = json_request("PUT", named_target("policies", bucket), PolicyRequest(document=document), None)
             await self._client._transport.send(request, read_response)

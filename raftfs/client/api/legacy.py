@@ -1,4 +1,4 @@
-"""Support for servers of releases up to 0.5.0: how they report a missing feature, and what the client does instead.
+"""Support for servers of releases up to 0.6.0: how they report a missing feature, and what the client does instead.
 
 Each entry names the releases that need it. To drop them, delete the entry, and the type checker finds its callers.
 ``raftfs.client.legacy`` has the fallbacks that are built from the client's own methods.
@@ -59,6 +59,7 @@ NO_VERSION_EXPORT: Final = (UpgradeUnfinished,)  # up to 0.2.1
 NO_COPY_TO_UPLOAD: Final = (InvalidRequest,)  # up to 0.3.0
 NO_LEASE_QUEUES: Final = (NoSuchRoute,)  # up to 0.3.0
 NO_UNCONTENDED_ACQUISITION: Final = (InvalidRequest,)  # up to 0.4.1
+NO_PUBLIC_SOURCES: Final = (NoSuchRoute,)  # up to 0.6.0
 OLD_FRONTEND: Final = (UpgradeUnfinished,)  # up to 0.2.1, in front of newer nodes: see ``require_format_below``
 
 

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import builtins
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Any
 
 from raftfs.client.api import legacy
 from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
@@ -13,8 +16,9 @@ from raftfs.common.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.common.paths import StorePath
 from raftfs.common.redaction import Secret
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import Forbidden, NotADirectory, NotFound
-from raftfs.models import Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
+from raftfs.errors import Forbidden, NotADirectory, NotFound, Unauthorized
+from raftfs.models import Consistency, Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
+from raftfs.models.public_access import PublicAccess, PublicEntryList
 from raftfs.models.validation import build_model
 
 _SHARE_LINK_PREFIX = "/s/"
@@ -38,7 +42,8 @@ class Shares(Namespace[C]):
         """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
         the servers store only its SHA-256 hash, so it cannot be shown again.
 
-        The link serves the current contents of the path. Its URL starts with this client's first endpoint.
+        The link serves the current contents of the path, until its bucket is deleted or renamed. Its URL starts with
+        this client's first endpoint.
 
         - ``expires_s``: the link's lifetime in seconds, at most one year. The default is 7 days. A share never outlives
           the expiry of this client's access token.
@@ -79,7 +84,7 @@ class Shares(Namespace[C]):
             if await self._is_public_version(path, timeout):
                 await self.set_public(path, False, timeout=timeout)
             elif not names:
-                raise NotFound(f"{path} is not shared")
+                raise NotFound(await self._describe_unshared(path))
         else:
             names = [text]
         for name in names:
@@ -96,13 +101,13 @@ class Shares(Namespace[C]):
         timeout: float | None = None,
     ) -> Entry:
         """Let anyone read the current version of a file without a token, or stop that, and return its entry. This is
-        S3's ACL ``public-read``. The file is private again once it is overwritten, appended to or moved. A public
-        directory exposes its metadata, but none of its entries.
+        S3's ACL ``public-read``. The file is private again once it is overwritten, appended to, moved or deleted. A
+        public directory exposes its metadata, but none of its entries.
 
         Unlike a share, this does not end with your token, and any number of files can be public.
 
         - ``if_match``: change the entry only if it has this revision; otherwise raise PreconditionFailed.
-        - ``version_id``: make this older version private, so that restoring it does not publish it again.
+        - ``version_id``: remove the flag of this older version.
 
         Raises NotFound, UpgradeUnfinished before data format 6, and Forbidden if you do not have write permission on
         the path or its bucket blocks public ACLs.
@@ -139,8 +144,51 @@ class Shares(Namespace[C]):
         entry = await self._write("POST", "/v1/shares", body, ShareEntry, timeout)
         return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
+    async def _explain(self, path: StorePath, *, search_s: float | None = None, **read: Any) -> PublicAccess | None:
+        """Return what makes the path or something below it public; None if the servers are too old to tell.
+        ``search_s``: for how long to search its files for an ACL. ``read``: the consistency, as for ``stat``."""
+        search_ms = None if search_s is None else round(search_s * 1000)
+        target = "/v1/public" + encoding.quote_path(path)
+        try:
+            return await self._get(target, PublicAccess, None, search_ms=search_ms, **_freshness(**read))
+        except legacy.NO_PUBLIC_SOURCES:
+            return None
+
+    async def _explain_if_permitted(self, path: StorePath, **options: Any) -> PublicAccess | None:
+        try:
+            return await self._explain(path, **options)
+        except (Forbidden, Unauthorized):
+            return None
+
+    async def _public_pages(self, path: StorePath, glob: str | None, **read: Any) -> AsyncIterator[PublicEntryList]:
+        """Yield the public entries below a directory. Raises NotADirectory, and ``legacy.NO_PUBLIC_SOURCES``."""
+        target = "/v1/public-entries" + encoding.quote_path(path)
+        get_page = partial(self._get, target, PublicEntryList, None, glob=glob, **_freshness(**read))
+        page = await get_page()
+        with self._client._new_holds() as holds:
+            while page.next is not None:
+                holds.add(path, page.revision)
+                yield page
+                page = await get_page(cursor=page.next)
+        yield page
+
+    async def _describe_unshared(self, path: str) -> str:
+        access = await self._explain_if_permitted(path, search_s=0)
+        if access is None or not (access.in_effect or access.is_complete):
+            return f"{path} has no share of its own"
+        if not access.in_effect:
+            return f"{path} is not shared"
+        source = access.in_effect[0]
+        subject = "it is public" if source.covers == "entry" else "files in it are public"
+        cause = f"{subject} through {source.describe()}"
+        return f"{path} has no share of its own, but {cause}: end that with `{source.ending_command(path)}`"
+
     async def _is_public_version(self, path: str, timeout: float | None) -> bool:
         try:
             return (await self._client.stat(path, timeout=timeout)).public
         except (NotFound, NotADirectory, Forbidden):
             return False
+
+
+def _freshness(consistency: Consistency = "linearizable", max_staleness: float | None = None) -> dict[str, str]:
+    return encoding.read_query_params(consistency, max_staleness, None)

@@ -81,6 +81,11 @@ def public_share_name(path: str) -> str:
     return share_name(hashlib.sha256(path.encode()).digest())
 
 
+def policy_share_name(path: str) -> str:
+    """Return the name of the share that holds the policy of the bucket at a normalized path."""
+    return f"policy-{public_share_name(path)}"
+
+
 def make_upload_name() -> str:
     """Return a random upload name of 32 characters. It must be unguessable: anyone who knows it can write to it."""
     return secrets.token_urlsafe(_UPLOAD_NAME_BYTES)

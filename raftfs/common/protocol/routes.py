@@ -97,6 +97,8 @@ ROUTES: Final = {
     "copy": Route("/v1/copy", _POST_PATHS, slow="POST"),
     "copy-version": Route("/v1/copy-version", _POST_PATHS, quick="POST"),
     "public": Route("/v1/public", _POST_PATHS, slow="POST"),
+    "public-access": Route("/v1/public/{path}", _by_path("GET")),
+    "public-entries": Route("/v1/public-entries/{path}", _by_path("GET")),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS, slow="POST"),
     "delete-keys": Route("/v1/delete-keys", _POST_PATHS, slow="POST"),

@@ -82,7 +82,7 @@ def find_public_access(reader: Reader, read: PublicRead, now_ms: int) -> Share |
         shares = [
             one
             for one in reader.run_query(read_public_shares, read.path, now_ms)
-            if not _is_suspended(reader, one, read)
+            if not is_suspended(reader, one, read)
         ]
         share = choose_share(shares, read)
         if share is not None and is_unrestricted(share):
@@ -101,7 +101,7 @@ def is_still_public(reader: Reader, share: Share, read: PublicRead, now_ms: int)
     transaction, so that both see the same version."""
     with reader.transaction():
         is_valid = not stands_for_version(share) and reader.run_query(is_share_valid, share, now_ms)
-        if is_valid and not _is_suspended(reader, share, read):
+        if is_valid and not is_suspended(reader, share, read):
             return True
         version = _find_public_version(reader, read)
     if version is None:
@@ -111,7 +111,7 @@ def is_still_public(reader: Reader, share: Share, read: PublicRead, now_ms: int)
     return True
 
 
-def _is_suspended(reader: Reader, share: Share, read: PublicRead) -> bool:
+def is_suspended(reader: Reader, share: Share, read: PublicRead) -> bool:
     if reader.applied_position().format < Since.PUBLIC_VERSIONS:
         return False
     return reader.run_query(is_share_suspended, share, read.path, read.listing_prefix is not None)

@@ -215,6 +215,8 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/copy-version", WRITE_ALL, 200, {"source": "/team/moved/f", "target": "/tea/w/<n>"}),
     ],
     ("public", "POST"): [Row("/v1/public", WRITE, 200, {"path": "/team/w/<n>", "public": False}, _FILE)],
+    ("public-access", "GET"): [Row("/v1/public/team?search_ms=0", READ), Row("/v1/public/", READ_ALL)],
+    ("public-entries", "GET"): [Row("/v1/public-entries/team", overlaps_team), Row("/v1/public-entries/", any_grant)],
     ("undelete", "POST"): [
         Row("/v1/undelete", WRITE, 201, {"from": "/team/w/<n>"}, _REMOVED),
         Row("/v1/undelete", WRITE_ALL, 201, _move("/team/w/<n>", "/tea/w/<n>"), _REMOVED),

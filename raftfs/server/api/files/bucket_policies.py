@@ -6,10 +6,9 @@ from functools import partial
 
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
-from raftfs.common.net.tokens import public_share_name
+from raftfs.common.net.tokens import policy_share_name
 from raftfs.errors import Forbidden, InvalidRequest, NotFound
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, access_of, parse_rules
-from raftfs.models.share_statements import SharedKey, add_statements
 from raftfs.server.api.files.policy_denials import require_not_shared, select_denied_reads
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
@@ -20,16 +19,14 @@ from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import BucketPolicy, SetBucketPolicy
-from raftfs.server.state.reads.access import read_bucket_policy_shares
-from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.access import read_public_shares_of
 
 
 class BucketPolicyRoutes(RouteGroup):
     @operation(
         "GET /v1/policies/{name}",
         "Get the policy of an S3 bucket (a top-level directory).",
-        text="The document is returned as it was set, followed by a statement for each public share in the bucket "
-        "that is not equivalent to the ACL `public-read`.",
+        text="The document is returned as it was set. `GET /v1/public/{path}` also has the bucket's shares and ACL.",
         query=FRESHNESS_QUERY,
         responses={200: ResponseSpec("The policy, if any.", PolicyEntry)},
     )
@@ -38,14 +35,14 @@ class BucketPolicyRoutes(RouteGroup):
         document, _ = await self.service.files.query(
             path,
             parse_read_options(request),
-            partial(render_bucket_policy, path, now_ms),
+            partial(read_policy_document, path, now_ms),
             needed=("get-settings", "get-policy"),
         )
         return json_response({"document": document})
 
     @json_write_endpoint(
         "PUT /v1/policies/{name}",
-        "Replace the policy of an S3 bucket, including the public shares that it shows.",
+        "Replace the policy of an S3 bucket.",
         text="Requires `publish,get,list` on the bucket. The policy expires no later than your access token.",
         body=PolicyRequest,
         raises=(NotFound,),
@@ -76,7 +73,7 @@ class BucketPolicyRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/policies/{name}",
-        "Delete the policy of an S3 bucket, including the public shares that it shows.",
+        "Delete the policy of an S3 bucket, and revoke the public shares in the bucket, except its ACL.",
         responses={204: ResponseSpec("The bucket has no policy now.")},
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
@@ -89,7 +86,7 @@ class BucketPolicyRoutes(RouteGroup):
 
 def bucket_policy_command(path: str, policy: BucketPolicy | None) -> SetBucketPolicy:
     creator = current_caller().name
-    return SetBucketPolicy(f"policy-{public_share_name(path)}", path, policy, creator)
+    return SetBucketPolicy(policy_share_name(path), path, policy, creator)
 
 
 def bucket_path(request: Request) -> str:
@@ -99,13 +96,6 @@ def bucket_path(request: Request) -> str:
     return path
 
 
-def render_bucket_policy(path: str, now_ms: int, reader: Reader) -> str | None:
-    document, keys = None, []
-    for share in reader.run_query(read_bucket_policy_shares, path, now_ms):
-        if share.policy is not None:
-            document = share.policy.document
-            continue
-        is_directory = (stat := reader.run_query(stat_path, share.path)) is None or stat.is_directory
-        key = (share.path + "/" * is_directory)[len(path) + 1 :]
-        keys.append(SharedKey(key, is_directory, share.lists, share.expires_at_ms))
-    return add_statements(document, path[1:], keys)
+def read_policy_document(path: str, now_ms: int, reader: Reader) -> str | None:
+    shares = reader.run_query(read_public_shares_of, path, now_ms)
+    return next((share.policy.document for share in shares if share.policy is not None), None)

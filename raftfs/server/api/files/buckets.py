@@ -15,7 +15,8 @@ from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.compatibility.formats import Since
 from raftfs.models import buckets as models
-from raftfs.server.api.files.bucket_policies import bucket_path, bucket_policy_command, render_bucket_policy
+from raftfs.models.public_access import in_effect
+from raftfs.server.api.files.bucket_policies import bucket_path, bucket_policy_command, read_policy_document
 from raftfs.server.api.files.history_policies import history_policy_model
 from raftfs.server.api.files.object_lock import object_lock_configuration_command, object_lock_configuration_json
 from raftfs.server.api.files.quotas import quota_json
@@ -27,22 +28,20 @@ from raftfs.server.service import ReadOptions, WriteOptions, public_shares, requ
 from raftfs.server.service.authorization import has_role, readable_subtrees, require_role
 from raftfs.server.service.files.bucket_compatibility import for_active_format
 from raftfs.server.service.proposals import request_fingerprint
+from raftfs.server.service.public_sources import PublicSources
 from raftfs.server.state import Reader
-from raftfs.server.state.access.anonymous_writers import load_anonymous_token, token_of
 from raftfs.server.state.commands import (
     ConfigureBucket,
     MakeDirectory,
     Operation,
     Remove,
     SetMetadata,
-    Share,
     ShareRevoke,
     Transaction,
 )
 from raftfs.server.state.files.quotas import load_quota
-from raftfs.server.state.public_access import is_share_suspended
 from raftfs.server.state.queries.key_history import KeyHistoryPage
-from raftfs.server.state.reads.access import read_bucket_policy_shares, read_public_shares
+from raftfs.server.state.reads.access import read_bucket_policy_shares, read_public_shares_of
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import fill_version_ids, list_key_history, read_kept_usage
 from raftfs.server.state.reads.listings import list_entries
@@ -147,7 +146,7 @@ class BucketRoutes(RouteGroup):
         command = configure_command(path, body, body.if_match)
         require_role(required_actions.to_configure(command.names), path)
         await self.service.proposer.read_barrier_as_leader(write)
-        if body.ownership == "BucketOwnerEnforced" and self._has_own_acl(path):
+        if body.ownership == "BucketOwnerEnforced" and _has_own_acl(self.service.reader, path, self._now_ms()):
             detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"
             raise errors.Conflict(detail, outcome="not_applied")
         await self.service.proposer.propose(
@@ -160,7 +159,7 @@ class BucketRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/buckets/{name}",
-        "Delete a bucket, and end its public access.",
+        "Delete a bucket, and end its share links and public access.",
         text="Requires the action `delete-bucket`. The bucket and its versions can be restored until the "
         "cluster's `history_age_s` has passed.",
         query=(_FORCE,),
@@ -193,10 +192,6 @@ class BucketRoutes(RouteGroup):
             return body
         return body.model_copy(update={"expendable_history": True})
 
-    def _has_own_acl(self, path: str) -> bool:
-        shares = self.service.reader.run_query(read_public_shares, path, self._now_ms())
-        return any(share.path == path and public_shares.is_unrestricted(share) for share in shares)
-
     async def _has_versions(self, path: str, request: Request) -> bool:
         """Return True if the bucket has versions that a history policy keeps or that S3 clients see."""
         reader = self.service.reader
@@ -228,17 +223,19 @@ class BucketRoutes(RouteGroup):
         return False
 
     async def _end_public_access_if_missing(self, path: str, write: WriteOptions) -> None:
-        """Revoke the ACL and the policy of a name that has no bucket, so that a new one does not inherit them."""
+        """Revoke the ACL and the policy of a name that has no bucket, so that a new one does not inherit them. From
+        format 10 on, the state machine does that."""
         reader = self.service.reader
+        if reader.applied_position().format >= Since.ENDING_PUBLIC_ACCESS:
+            return
         with reader.transaction():
             if reader.run_query(stat_path, path) is not None:
                 return
             has_policy = bool(reader.run_query(read_bucket_policy_shares, path, self._now_ms()))
         if has_policy:
             await self.service.proposer.propose(bucket_policy_command(path, None), timeout_s=write.timeout_s)
-        for share in reader.run_query(read_public_shares, path, self._now_ms()):
-            if share.path == path:
-                await self.service.proposer.propose(ShareRevoke(share.name), timeout_s=write.timeout_s)
+        for share in reader.run_query(read_public_shares_of, path, self._now_ms()):
+            await self.service.proposer.propose(ShareRevoke(share.name), timeout_s=write.timeout_s)
 
     def _written_response(self, path: str, status: int) -> Response:
         with self.service.reader.transaction():
@@ -285,8 +282,7 @@ def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None
         return None
     settings, malformed = _decode_settings(stat.metadata)
     lock = reader.run_query(find_object_lock_configuration, path)
-    covering = reader.run_query(read_public_shares, path, now_ms)
-    shares = [*covering, *reader.run_query(read_bucket_policy_shares, path, now_ms)]
+    sources = PublicSources(reader, now_ms).explain(path, stat, with_contents=True)
     return models.Bucket.model_validate(
         {
             "name": path[1:],
@@ -295,21 +291,17 @@ def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None
             **settings,
             "errors": malformed,
             "history_policy": history_policy_model(reader.run_query(find_history_policy, path)),
-            "public": any(map(public_shares.is_unrestricted, covering)),
-            "policy": render_bucket_policy(path, now_ms, reader),
-            "is_public": any(_exposes_objects(share, path, reader) for share in shares),
+            "public": _has_own_acl(reader, path, now_ms),
+            "policy": read_policy_document(path, now_ms, reader),
+            "is_public": any(not source.is_acl_of_object for source in in_effect(sources)),
             "quota": quota_json(quota),
             "object_lock": None if lock is None else object_lock_configuration_json(lock),
         }
     )
 
 
-def _exposes_objects(share: Share, bucket: str, reader: Reader) -> bool:
-    if share.policy is not None and not share.policy.readable:
-        return bool(share.policy.writable) and reader.run_query(load_anonymous_token, token_of(share)) is not None
-    if reader.applied_position().format < Since.PUBLIC_VERSIONS:
-        return True
-    return not reader.run_query(is_share_suspended, share, paths.join(bucket, "any"), False)
+def _has_own_acl(reader: Reader, path: str, now_ms: int) -> bool:
+    return any(map(public_shares.is_unrestricted, reader.run_query(read_public_shares_of, path, now_ms)))
 
 
 def _decode_settings(metadata: dict[str, str]) -> tuple[dict[str, Any], dict[str, str]]:

@@ -68,12 +68,18 @@ def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str
 
 def find_public_shares(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
     """Return the active public shares (those without a link) of the normalized path and its ancestors."""
-    return [
-        share
-        for ancestor in (path, *paths.ancestors(path))
-        for share in _select(db, "digest IS NULL AND path = ?", (ancestor,))
-        if is_share_active(db, share, now_ms)
-    ]
+    return [share for one in (path, *paths.ancestors(path)) for share in find_public_shares_of(db, one, now_ms)]
+
+
+def find_public_shares_of(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
+    found = _select(db, "digest IS NULL AND path = ?", (path,))
+    return [share for share in found if is_share_active(db, share, now_ms)]
+
+
+def find_public_shares_below(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
+    condition = "digest IS NULL AND path > :top || '/' AND path < :top || '0'"  # '0' follows '/'
+    found = _select(db, condition, {"top": path.rstrip("/")})
+    return [share for share in found if is_share_active(db, share, now_ms)]
 
 
 def find_bucket_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:

@@ -8,6 +8,8 @@ from raftfs.server.state.access.cors import load_cors_origins
 from raftfs.server.state.access.shares import (
     find_bucket_policy_shares,
     find_public_shares,
+    find_public_shares_below,
+    find_public_shares_of,
     find_share,
     is_share_active,
     list_shares,
@@ -64,8 +66,16 @@ def read_public_shares(db: ReadConnection, path: str, now_ms: int) -> list[Share
     return find_public_shares(db, path, now_ms) if _supports_shares(db) else []
 
 
+def read_public_shares_of(db: ReadConnection, path: str, now_ms: int) -> list[Share]:
+    return find_public_shares_of(db, path, now_ms) if _supports_shares(db) else []
+
+
+def read_public_shares_below(db: ReadConnection, path: str, now_ms: int) -> list[Share]:
+    return find_public_shares_below(db, path, now_ms) if _supports_shares(db) else []
+
+
 def read_bucket_policy_shares(db: ReadConnection, path: str, now_ms: int) -> list[Share]:
-    """Return the valid shares that make up the policy of the bucket at ``path``."""
+    """Return the valid shares that end when the policy of the bucket at ``path`` is deleted."""
     found = find_bucket_policy_shares(db, path) if db.data_format() >= Since.POLICIES else []
     return [share for share in found if is_share_active(db, share, now_ms)]
 
