@@ -26,8 +26,8 @@ def test_bucket_that_cannot_be_looked_up_does_not_count_as_existing(endpoint: En
     assert caught.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
 
 
-def test_failure_after_a_write_says_what_was_applied(bucket: str, endpoint: Endpoint) -> None:
-    expected = "InternalError.*The bucket was deleted"
-    with failing_gateway(endpoint, "DELETE /v1/policies/.*") as other, pytest.raises(ClientError, match=expected):
-        other.delete_bucket(Bucket=bucket)
-    assert not endpoint.fs.exists(f"/{bucket}")
+def test_failure_after_a_write_says_what_was_applied(endpoint: Endpoint) -> None:
+    expected = "InternalError.*The bucket was created"
+    with failing_gateway(endpoint, "POST /v1/shares") as other, pytest.raises(ClientError, match=expected):
+        other.create_bucket(Bucket="half-created", ACL="public-read")
+    assert not endpoint.fs.buckets.show("half-created").is_public

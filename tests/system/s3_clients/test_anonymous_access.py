@@ -92,13 +92,20 @@ def test_mc_does_not_revive_a_suspended_acl(site: Site, run: Shell, fs: Client) 
 
 def test_mc_fails_if_a_share_stays_in_effect(site: Site, run: Shell, fs: Client) -> None:
     fs.shares.create(f"{site.path}/dir", public=True)
-    for target in ("r/$BUCKET", "r/$BUCKET/dir", "r/$BUCKET/dir/"):
+    for target in ("r/$BUCKET", "r/$BUCKET/dir"):
         assert f"raftfs bucket set {run.bucket} --private" in site.error_of(f"none {target}")
-    fs.shares.delete(f"{site.path}/dir")
+    for _ in range(2):  # a provisioning script that runs again changes nothing either, but must succeed
+        run("mc anonymous set download r/$BUCKET/one/ && mc anonymous set download r/$BUCKET/two/")
+    assert "changes nothing" in site.error_of("none r/$BUCKET/dir")
+    for prefix in ("dir", "one", "two"):
+        run(f"mc anonymous set none r/$BUCKET/{prefix}/")
+    assert (site.shown(), site.readable()) == ("private", [])
 
     fs.shares.create(site.path, public=True, expires_s=3600)
     assert "changes nothing" in site.error_of("none r/$BUCKET/dir/")
-    assert "would outlast" in site.error_of("download r/$BUCKET/dir/")
+    run("mc anonymous set download r/$BUCKET/dir/")
+    assert "still public" in site.error_of("none r/$BUCKET/dir/")
+    assert fs.buckets.show_policy(run.bucket) is None
     fs.shares.delete(site.path)
 
     for listing in (True, False):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from typing import Any, Final, Unpack
 
 from raftfs import errors, limits
@@ -18,8 +18,8 @@ from raftfs.interfaces.s3 import cors
 from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.interfaces.s3.notify import rules as notifications
-from raftfs.interfaces.s3.operations import forced_deletion, legacy_format_5, policies, public_access
-from raftfs.interfaces.s3.operations.legacy import bucket_creation
+from raftfs.interfaces.s3.operations import forced_deletion, legacy_format_5, public_access
+from raftfs.interfaces.s3.operations.legacy import bucket_creation, bucket_shares
 from raftfs.interfaces.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
@@ -118,29 +118,41 @@ async def create_bucket(call: S3Call) -> Response:
     if ownership is not None:
         settings["ownership"] = ownership
     wants_lock = lock_headers.wants_bucket_lock(call.request)
+    wants_acl = call.request.header("x-amz-acl") == PUBLIC_READ
     # First, or a failure in between would leave a bucket with the public access of an earlier one of this name.
-    is_new = not await call.store.exists(call.bucket_path)
-    if is_new:
-        await policies.remove_public_access(call)
+    await bucket_shares.end_public_access_if_missing(call)
     try:
         await _create_directory(call, settings, wants_lock=wants_lock)
     except (errors.AlreadyExists, errors.PreconditionFailed):
-        entry = await call.for_lookups().store.stat(call.bucket_path)
-        if entry.type != "directory":
-            raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
-        if wants_lock and await call.store.admin.retention.show(call.bucket_path) is None:
-            raise S3Error(
-                "BucketAlreadyOwnedByYou",
-                "The bucket exists without object lock. Enable versioning for it, then use PutObjectLockConfiguration",
-                BucketName=call.bucket,
-            ) from None
-        differs = any(read_setting(entry.metadata, name) != value for name, value in settings.items())
-        if call.settings.region != "us-east-1" or differs:
-            raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
-    if call.request.header("x-amz-acl") == PUBLIC_READ:
-        with already_applied("The bucket was created") if is_new else nullcontext():
-            await public_access.make_bucket_public(call)
+        await _require_same_bucket(call, settings, wants_lock=wants_lock, wants_acl=wants_acl)
+    else:
+        if wants_acl:
+            with already_applied("The bucket was created"):
+                await public_access.make_bucket_public(call)
     return Response(headers={"Location": f"/{call.bucket}"})
+
+
+async def _require_same_bucket(call: S3Call, settings: BucketChanges, *, wants_lock: bool, wants_acl: bool) -> None:
+    """Raise S3Error unless the existing bucket has what the request asks for. Clients such as rclone send the request
+    to make sure that a bucket exists, so it must change nothing."""
+    entry = await call.for_lookups().store.stat(call.bucket_path)
+    if entry.type != "directory":
+        raise S3Error("BucketAlreadyExists", BucketName=call.bucket)
+    if wants_lock and await call.store.admin.retention.show(call.bucket_path) is None:
+        raise S3Error(
+            "BucketAlreadyOwnedByYou",
+            "The bucket exists without object lock. Enable versioning for it, then use PutObjectLockConfiguration",
+            BucketName=call.bucket,
+        )
+    if wants_acl and not await public_access.has_own_share(call, call.bucket_path):
+        raise S3Error(
+            "BucketAlreadyOwnedByYou",
+            "The bucket exists, and its ACL was not changed. To publish all of its objects, use PutBucketAcl",
+            BucketName=call.bucket,
+        )
+    differs = any(read_setting(entry.metadata, name) != value for name, value in settings.items())
+    if call.settings.region != "us-east-1" or differs:
+        raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket)
 
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
@@ -189,7 +201,7 @@ async def delete_bucket(call: S3Call) -> Response:
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     with already_applied("The bucket was deleted"):
-        await policies.remove_public_access(call)
+        await bucket_shares.end_public_access_if_missing(call)
     return Response(status=204)
 
 

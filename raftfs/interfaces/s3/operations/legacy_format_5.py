@@ -22,8 +22,8 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.interfaces.s3.bucket_settings import BucketSettings, read_setting
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.conditions import DeleteCondition
-from raftfs.interfaces.s3.operations import covering_shares
 from raftfs.interfaces.s3.operations.key_history import KeyHistoryEntry, is_revision, iter_key_history
+from raftfs.interfaces.s3.operations.legacy import bucket_shares
 from raftfs.interfaces.s3.operations.public_access import is_public_path, share_conflict_error
 from raftfs.interfaces.s3.protocol import lock_headers
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
@@ -168,4 +168,4 @@ async def is_bucket_public(call: S3Call, document: str | None) -> bool:
             return True
     except ValueError:  # the document describes a share that no policy could create, such as one that expires
         return True
-    return bool(await covering_shares.find_all(call))
+    return bool(await bucket_shares.find_covering_shares(call))

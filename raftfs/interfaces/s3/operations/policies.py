@@ -3,50 +3,62 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Final
 
 from raftfs import errors, limits
+from raftfs.client.api import legacy
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.common import paths
 from raftfs.common.http import Response
+from raftfs.common.net.tokens import policy_share_name
 from raftfs.interfaces.s3.call import S3Call, xml_response
-from raftfs.interfaces.s3.operations import covering_shares, legacy_format_5, public_access
+from raftfs.interfaces.s3.operations import legacy_format_5, public_access, shown_shares
+from raftfs.interfaces.s3.operations.legacy import bucket_shares
+from raftfs.interfaces.s3.operations.shown_shares import WrittenPolicy
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
-from raftfs.models import ShareEntry
 from raftfs.models.bucket_policy import (
     AnonymousAccess,
     MalformedPolicy,
     UnsupportedPolicy,
+    find_overlap,
+    matches,
     parse_policy,
     supported_access,
 )
-from raftfs.models.share_statements import COVERING_SHARE_SID, add_covering_statements
+from raftfs.models.public_access import PublicSource, in_effect
+
+_EMPTY_POLICY: Final = '{"Statement": []}'
 
 
 async def get_policy(call: S3Call) -> Response:
     await call.require_bucket()
     document = await call.store.buckets.show_policy(call.bucket)
     if call.request.is_from_minio_client:
-        document = await _with_covering_shares(call, document, await covering_shares.find_all(call))
+        document = shown_shares.show_shares(document, call.bucket, in_effect(await _find_shares(call)))
     if document is None:
         raise S3Error("NoSuchBucketPolicy", BucketName=call.bucket)
     return Response(document.encode(), content_type="application/json")
 
 
-async def _with_covering_shares(call: S3Call, document: str | None, shares: list[ShareEntry]) -> str | None:
-    for share in await covering_shares.select_effective(call, shares):
-        if not supported_access(document, call.bucket).covers_bucket(with_listing=share.listing):
-            document = add_covering_statements(document, call.bucket, lists=share.listing)
-    return document
+async def _find_shares(call: S3Call) -> list[PublicSource]:
+    """Return the bucket's ACL and the public shares in or above it, even suspended ones. This uses the gateway's token,
+    so authorize the request before revealing them."""
+    access = await call.gateway_store.shares._explain(call.bucket_path)
+    if access is None:
+        return await bucket_shares.find_covering_shares(call)
+    return [source for source in access.sources if source.type != "policy" and not source.is_acl_of_object]
 
 
 async def get_policy_status(call: S3Call) -> Response:
-    """Report whether the bucket is public, as ``raftfs bucket show`` does."""
+    """Report whether the bucket is public. As on AWS, the ACLs of single objects do not count."""
     await call.require_bucket()
     document = await call.store.buckets.show_policy(call.bucket)  # the nodes authorize this
-    bucket = await covering_shares.describe_bucket(call)
-    if bucket is not None:
-        is_public = bucket.is_public
-    else:
+    try:
+        is_public = (await call.gateway_store.buckets.show(call.bucket)).is_public
+    except legacy.NO_BUCKET_ROUTES:
         is_public = await legacy_format_5.is_bucket_public(call, document)
+    except errors.NotFound:
+        raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     return xml_response("PolicyStatus", {"IsPublic": "true" if is_public else "false"})
 
 
@@ -65,67 +77,83 @@ async def put_policy(call: S3Call) -> Response:
     await call.require_bucket()
     is_minio = call.request.is_from_minio_client
     try:
-        access = parse_policy(document := data.decode(), call.bucket)
+        text = data.decode()
+        written = shown_shares.split_written(text) if is_minio else WrittenPolicy(text, [], False)
+        access = parse_policy(_EMPTY_POLICY if written.document is None else written.document, call.bucket)
     except (MalformedPolicy, UnicodeDecodeError) as error:
         raise S3Error("MalformedPolicy", f"Invalid policy: {error}") from None
     except UnsupportedPolicy as error:
-        advice = f". {_way_to_end_shares(call)}" if is_minio else ""  # mc may have kept a share's statement
-        raise S3Error("NotImplemented", f"Unsupported policy: {error}{advice}") from None
-    covering = await covering_shares.find_all(call) if is_minio else []
+        raise S3Error("NotImplemented", f"Unsupported policy: {error}") from None
     if is_minio:
-        try:
-            await _reject_ineffective_edit(call, document, access, covering)
-            _reject_copy_that_outlasts_share(call, document, access, covering)
-        except S3Error:
-            await call.store.buckets.show_policy(call.bucket)  # authorizes the key: the error reveals the policy
-            raise
+        await _apply_minio_policy(call, written, access)
+    else:
+        await _store_policy(call, text)
+    return Response(status=204)
+
+
+async def _store_policy(call: S3Call, document: str) -> None:
     try:
         await call.store.buckets.set_policy(call.bucket, document)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    await covering_shares.end(call, [one for one in covering if not access.covers_bucket(with_listing=one.listing)])
-    return Response(status=204)
 
 
-async def _reject_ineffective_edit(
-    call: S3Call, document: str, access: AnonymousAccess, covering: list[ShareEntry]
-) -> None:
-    """``mc anonymous set none`` removes the statements for exactly its prefix, and writes the others back. Raise
-    S3Error if it has removed nothing from a policy that shows public shares, which would all stay in effect."""
+async def _apply_minio_policy(call: S3Call, written: WrittenPolicy, access: AnonymousAccess) -> None:
+    """Store the policy's own statements, and end the shares whose statements the client has removed. Raise S3Error if
+    the client has tried to end access that a remaining share gives."""
     stored = await call.gateway_store.buckets.show_policy(call.bucket)
-    shown = await _with_covering_shares(call, stored, covering)
-    if shown is None or supported_access(shown, call.bucket) != access:
-        return
-    if shown != stored:
-        is_ineffective = COVERING_SHARE_SID in document  # ``set download`` writes statements of its own
+    before = supported_access(stored, call.bucket)
+    shares = await _find_shares(call)
+    ended = [share for share in shares if _is_ended(share, call.bucket, written, access)]
+    kept = [share for share in in_effect(shares) if share not in ended]
+
+    if written.document is not None:
+        await _store_policy(call, written.document)
     else:
-        shares = await call.gateway_store.shares.list()
-        is_ineffective = not any(one.policy and one.path == call.bucket_path for one in shares)
-    if is_ineffective:
-        raise S3Error(
-            "InvalidBucketState",
-            f"This changes nothing: the bucket's public shares stay in effect. {_way_to_end_shares(call)}",
-        )
+        await call.store.buckets.show_policy(call.bucket)  # authorizes the key: an error below reveals the shares
+        if stored is not None:  # ``set_policy`` would end the shares too
+            with suppress(errors.NotFound):
+                await call.store.shares.delete(policy_share_name(call.bucket_path))
+    await _end_shares(call, ended)
+
+    # ``mc anonymous set none`` removes the statements for exactly its prefix, and ``set download`` appends its own.
+    is_unchanged = written.ends_with_shown and access == before and not in_effect(ended)
+    withdrawn = [pattern for pattern in before.readable if not matches(access.readable, pattern)]
+    for share in in_effect(ended):
+        withdrawn += shown_shares.object_patterns(share, call.bucket)
+    for share in kept:
+        if is_unchanged:
+            raise _still_public_error(call, "This changes nothing", share)
+        if written.shown and find_overlap(shown_shares.object_patterns(share, call.bucket), withdrawn):
+            raise _still_public_error(call, "The policy was changed", share)
 
 
-def _reject_copy_that_outlasts_share(
-    call: S3Call, document: str, access: AnonymousAccess, covering: list[ShareEntry]
-) -> None:
-    """Raise S3Error if the client writes back the statements that show a share which expires or belongs to the root.
-    As a policy, they would keep the bucket public after that share has ended."""
-    if COVERING_SHARE_SID not in document or not access.covers_bucket(with_listing=False):
-        return
-    for share in covering:
-        if share.path != call.bucket_path or share.expires_ms is not None:
-            raise S3Error(
-                "InvalidBucketState",
-                f"The whole bucket is public through the share of {share.path}, which this policy would outlast. End "
-                f"that first with `raftfs share delete {share.name}`",
-            )
+def _is_ended(share: PublicSource, bucket: str, written: WrittenPolicy, access: AnonymousAccess) -> bool:
+    if written.keeps(share, bucket):
+        return False
+    if shown_shares.covers_bucket(share, bucket):
+        return not access.covers_bucket(with_listing=share.listing)
+    return not share.is_suspended  # the client has not seen a suspended one
 
 
-def _way_to_end_shares(call: S3Call) -> str:
-    return f"`raftfs share list` shows what is public, and `raftfs bucket set {call.bucket} --private` ends it"
+async def _end_shares(call: S3Call, shares: list[PublicSource]) -> None:
+    """Revoke the shares. Raise S3Error if that of the root is among them, because other buckets depend on it."""
+    for share in shares:
+        if share.path != paths.ROOT and share.name is not None:
+            with already_applied("The policy was changed"), suppress(errors.NotFound):
+                await call.store.shares.delete(share.name)
+    for share in in_effect(shares):
+        if share.path == paths.ROOT:
+            raise _still_public_error(call, "The policy was changed", share)
+
+
+def _still_public_error(call: S3Call, outcome: str, share: PublicSource) -> S3Error:
+    if share.path == paths.ROOT:
+        advice = "`raftfs share delete /`"
+    else:
+        advice = f"`raftfs share delete {share.name}`, or all of it with `raftfs bucket set {call.bucket} --private`"
+    message = f"{outcome}: objects are still public through {share.describe()}. End that with {advice}"
+    return S3Error("InvalidBucketState", message)
 
 
 async def delete_policy(call: S3Call) -> Response:
@@ -135,16 +163,9 @@ async def delete_policy(call: S3Call) -> Response:
     await call.store.buckets.set_policy(call.bucket, None)
     if ends_all:
         with already_applied("The policy was deleted"):
-            covering = await covering_shares.find_all(call)
-        await covering_shares.end(call, covering)
+            shares = await _find_shares(call)
+        await _end_shares(call, shares)
     return Response(status=204)
-
-
-async def remove_public_access(call: S3Call) -> None:
-    """Remove the ACL and the policy of a bucket's name, so that a new bucket does not inherit them."""
-    with suppress(errors.Forbidden, errors.UpgradeUnfinished):
-        await call.store.buckets.set_policy(call.bucket, None)
-    await public_access.remove_public_share(call, call.bucket_path)
 
 
 async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:

@@ -2,7 +2,7 @@
 
 A public bucket is a directory that the store shares publicly, including all its objects. A public object is a version
 with the store's public flag, so an overwrite is private again, as in S3. The nodes enforce both, and the public access
-block. As on AWS, ACLs are independent of the bucket's policy: a ``private`` object is readable if the policy says so.
+block. An ACL only adds access: a ``private`` object is readable if its bucket's ACL or policy says so.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from raftfs.common.protocol.write_frames import Acl
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
+from raftfs.models.public_access import PublicSource
 
 OWNER_ENFORCED: Final = "BucketOwnerEnforced"
 """The object ownership setting that disables ACLs."""
@@ -26,6 +27,32 @@ PRIVATE: Final = "private"
 async def is_public_path(call: S3Call, path: str) -> bool:
     """Return True if a share that counts as an ACL lets anonymous clients read the path, whether or not it exists."""
     return await call.probe.has_public_acl(path, "shares")
+
+
+async def has_own_acl(call: S3Call, path: str) -> bool:
+    """Return True if this very bucket or object has the ACL ``public-read``. Clients copy what they read, so access
+    through a directory above it does not count. Nor does a suspended ACL, as on AWS."""
+    if not await call.probe.has_public_acl(path, "all" if call.key else "shares"):
+        return False
+    sources = await _find_own_sources(call, path)
+    if sources is None:
+        return True
+    # The flag of a bucket's own directory exposes no object, so it is not the bucket's ACL.
+    return any(source.type == "acl" and source.is_acl_of_object == bool(call.key) for source in sources)
+
+
+async def has_own_share(call: S3Call, path: str) -> bool:
+    """Return True if the path has a public share that the ACL ``private`` ends."""
+    if not await is_public_path(call, path):
+        return False
+    sources = await _find_own_sources(call, path)
+    return sources is None or any(source.name == public_share_name(path) for source in sources)
+
+
+async def _find_own_sources(call: S3Call, path: str) -> list[PublicSource] | None:
+    """Return what was set on the path itself and is in effect; None if the nodes are too old to tell."""
+    access = await call.gateway_store.shares._explain(path)
+    return None if access is None else [source for source in access.in_effect if source.path == path]
 
 
 def requested_acl(call: S3Call) -> Acl:
@@ -41,8 +68,8 @@ async def prepare_acl_before_write(call: S3Call) -> bool:
     acl = requested_acl(call)
     if acl == PUBLIC_READ:
         return await prepare_public_write(call)
-    if acl == PRIVATE and await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
-        await withdraw_shares(call, call.path)
+    if acl == PRIVATE and await has_own_share(call, call.path) and not await _has_file_directory_conflict(call):
+        await withdraw_share(call, call.path)
     return False
 
 
@@ -92,7 +119,7 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
 
 async def make_bucket_public(call: S3Call) -> None:
     """Allow anonymous clients to list the bucket and to read all its objects."""
-    if await is_public_path(call, call.bucket_path):
+    if await has_own_share(call, call.bucket_path):
         return
     try:
         await call.store.shares.create(call.bucket_path, public=True)
@@ -108,14 +135,23 @@ def share_conflict_error(error: errors.AlreadyExists) -> S3Error:
     return S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy")
 
 
-async def withdraw_shares(call: S3Call, path: str) -> None:
-    """Remove the path's public share, even a suspended one. Raise S3Error if a parent directory is public."""
+async def withdraw_share(call: S3Call, path: str) -> None:
+    """Remove the path's public share, even a suspended one. Raise S3Error if it stays in effect."""
     await remove_public_share(call, path)
-    if await is_public_path(call, path):
+    if await has_own_share(call, path):
         raise S3Error(
             "AccessControlListNotSupported",
-            "The object cannot be made private because its bucket or a parent directory is public. Make that private "
-            "first",
+            f"{path} has a public share that this key cannot revoke. `raftfs stat` names it, and `raftfs share delete` "
+            "ends it",
+        )
+
+
+async def make_bucket_private(call: S3Call) -> None:
+    await withdraw_share(call, call.bucket_path)
+    if await is_public_path(call, call.bucket_path):
+        raise S3Error(
+            "AccessControlListNotSupported",
+            "The bucket is still public, because the root directory is. End that with `raftfs share delete /`",
         )
 
 

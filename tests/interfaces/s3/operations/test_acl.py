@@ -45,11 +45,8 @@ def test_public_bucket_is_readable_anonymously_until_it_is_made_private(s3: Any,
     everybody.head_bucket(Bucket="open-bucket")
     assert error_code(everybody.get_object, Bucket="open-bucket", Key="none") == "NoSuchKey"
     assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT, READ_GRANT]
-    assert permissions(s3.get_object_acl(Bucket="open-bucket", Key="a/b c.txt")) == [OWNER_GRANT, READ_GRANT]
-    private = {"Bucket": "open-bucket", "Key": "private", "ACL": "private"}
-    assert error_code(s3.put_object, **private) == "AccessControlListNotSupported"
+    assert permissions(s3.get_object_acl(Bucket="open-bucket", Key="a/b c.txt")) == [OWNER_GRANT]
     s3.put_bucket_acl(Bucket="open-bucket", ACL="private")
-    s3.put_object(**private)
     assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT]
     assert error_code(everybody.get_object, Bucket="open-bucket", Key="a/b c.txt") in DENIED
 
@@ -153,7 +150,7 @@ def test_public_directory_key_exposes_only_itself(endpoint: Endpoint, s3: Any, e
     assert not endpoint.fs.stat(f"/{bucket}/photos").public
 
 
-def test_version_made_private_stays_private_when_it_becomes_current_again(
+def test_version_is_private_when_it_becomes_current_again(
     endpoint: Endpoint, everybody: Any, bucket: str
 ) -> None:
     s3 = endpoint.client("acl-writer", endpoint.fs.admin.tokens.create("acl-writer", [f"writer:/{bucket}"], s3=True))
@@ -167,9 +164,49 @@ def test_version_made_private_stays_private_when_it_becomes_current_again(
     s3.delete_object(**target, VersionId=third)
     assert error_code(everybody.get_object, **target) in DENIED
     s3.delete_object(**target, VersionId=second)
-    assert everybody.get_object(**target)["Body"].read() == b"1"
-    s3.put_object_acl(**target, VersionId=first, ACL="private")
     assert error_code(everybody.get_object, **target) in DENIED
+    assert permissions(s3.get_object_acl(**target)) == [OWNER_GRANT]
+    s3.put_object_acl(**target, VersionId=first, ACL="public-read")
+    assert everybody.get_object(**target)["Body"].read() == b"1"
+
+
+def test_creating_an_existing_bucket_changes_nothing(s3: Any, everybody: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="k")
+    assert error_code(s3.create_bucket, Bucket=bucket, ACL="public-read") == "BucketAlreadyOwnedByYou"
+    assert error_code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
+    s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
+    for acl in ("public-read", "private"):
+        s3.create_bucket(Bucket=bucket, ACL=acl)
+        assert permissions(s3.get_bucket_acl(Bucket=bucket)) == [OWNER_GRANT, READ_GRANT]
+
+
+@pytest.mark.parametrize("shared", ["/", "/{}", "/{}/d"])
+def test_acls_ignore_public_access_from_above(
+    endpoint: Endpoint, s3: Any, everybody: Any, bucket: str, shared: str
+) -> None:
+    s3.put_object(Bucket=bucket, Key="d/own", ACL="public-read")
+    endpoint.fs.shares.create(shared.format(bucket), public=True)
+    try:
+        s3.put_object(Bucket=bucket, Key="d/small", Body=b"1", ACL="private")
+        s3.put_object(Bucket=bucket, Key="d/large", Body=bytes(5 << 20), ACL="private")
+        s3.copy_object(Bucket=bucket, Key="d/copy", CopySource=f"{bucket}/d/own", ACL="private")
+        s3.create_multipart_upload(Bucket=bucket, Key="d/parts", ACL="private")
+        s3.put_object_acl(Bucket=bucket, Key="d/small", ACL="private")
+        for key in ("d/small", "d/large", "d/copy"):
+            everybody.head_object(Bucket=bucket, Key=key)
+            assert permissions(s3.get_object_acl(Bucket=bucket, Key=key)) == [OWNER_GRANT]
+        assert permissions(s3.get_object_acl(Bucket=bucket, Key="d/own")) == [OWNER_GRANT, READ_GRANT]
+        assert (READ_GRANT in permissions(s3.get_bucket_acl(Bucket=bucket))) == (shared == "/{}")
+        if shared == "/":
+            assert error_code(s3.put_bucket_acl, Bucket=bucket, ACL="private") == "AccessControlListNotSupported"
+    finally:
+        endpoint.fs.shares.delete(shared.format(bucket))
+
+
+def test_a_suspended_acl_is_not_reported_because_clients_would_copy_it(s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="d/k", ACL="public-read")
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    assert permissions(s3.get_object_acl(Bucket=bucket, Key="d/k")) == [OWNER_GRANT]
 
 
 def test_new_bucket_does_not_inherit_the_acl_of_a_removed_one(endpoint: Endpoint, s3: Any, everybody: Any) -> None:

@@ -197,22 +197,18 @@ def test_policy_status_agrees_with_the_other_interfaces(endpoint: Endpoint, s3: 
     assert (is_public(s3, filled), readable(endpoint, filled)) == (False, set())
 
 
-def test_the_policy_shows_and_replaces_shares(endpoint: Endpoint, s3: Any, filled: str) -> None:
+def test_a_policy_neither_shows_nor_replaces_shares(endpoint: Endpoint, s3: Any, filled: str) -> None:
     fs = endpoint.fs
-    fs.mkdir(f"/{filled}-x")
-    for path, listing in ((f"/{filled}/dir", True), (f"/{filled}/top", False), (f"/{filled}-x", False)):
-        fs.shares.create(path, public=True, listing=listing)
-    before = readable(endpoint, filled), listable(endpoint, filled)
-    s3.put_bucket_policy(Bucket=filled, Policy=s3.get_bucket_policy(Bucket=filled)["Policy"])  # as mc does
-    assert (readable(endpoint, filled), listable(endpoint, filled)) == before
-    shares = [(one.path, one.policy) for one in fs.shares.list() if one.path.startswith((f"/{filled}/", f"/{filled}-"))]
-    assert shares == [(f"/{filled}-x", False)]
-    fs.shares.create(f"/{filled}/dirx", public=True, expires_s=3600)
-    expiring = s3.get_bucket_policy(Bucket=filled)["Policy"]
-    assert error_code(s3.put_bucket_policy, Bucket=filled, Policy=expiring) == "NotImplemented"
-    fs.shares.delete(f"/{filled}/dirx")
-    fs.shares.delete(f"/{filled}")
+    fs.shares.create(f"/{filled}/dir", public=True)
     assert error_code(s3.get_bucket_policy, Bucket=filled) == "NoSuchBucketPolicy"
+    assert is_public(s3, filled)
+    document = put_policy(s3, filled, allow("s3:GetObject", f"{filled}/top"))
+    assert s3.get_bucket_policy(Bucket=filled)["Policy"] == document
+    assert readable(endpoint, filled) == {"dir/a", "dir/sub/b", "top"}
+    fs.shares.delete(f"/{filled}/dir")
+    assert readable(endpoint, filled) == {"top"}
+    fs.shares.create(f"/{filled}/dir", public=True)
+    s3.delete_bucket_policy(Bucket=filled)
     assert readable(endpoint, filled) == set()
 
 

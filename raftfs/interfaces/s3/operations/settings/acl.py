@@ -1,7 +1,4 @@
-"""The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``.
-
-Reading an ACL probes the nodes as an anonymous client. As on AWS, it thus reports the ACL that is in effect.
-"""
+"""The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``."""
 
 from __future__ import annotations
 
@@ -9,7 +6,6 @@ from typing import Final
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.gateway_client import AclScope
 from raftfs.common.buckets import NULL_ID, VERSIONING_KEY
 from raftfs.common.http import Response
 from raftfs.errors import RaftfsError
@@ -28,13 +24,12 @@ _XSI_TYPE: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:ty
 
 
 async def get_acl(call: S3Call) -> Response:
-    """Respond with an ACL that grants the owner full control and, on a public path, all users read access."""
+    """Respond with an ACL that grants the owner full control and, if it is ``public-read``, all users read access."""
     entry = await _stat_object_or_bucket(call)
-    scope: AclScope = "all" if call.key else "shares"  # the flag of a bucket's directory exposes no object
     grants = [
         (f'{_XSI_TYPE}="CanonicalUser"', f"<ID>{OWNER_ID}</ID><DisplayName>{OWNER_ID}</DisplayName>", "FULL_CONTROL")
     ]
-    if not _is_noncurrent(entry) and await call.probe.has_public_acl(entry.path, scope):
+    if not _is_noncurrent(entry) and await public_access.has_own_acl(call, entry.path):
         grants.append((f'{_XSI_TYPE}="Group"', f"<URI>{_ALL_USERS_URI}</URI>", "READ"))
     listed: list[xml.Value] = [{"Grantee": "", "Permission": permission} for *_, permission in grants]
     response = xml_response("AccessControlPolicy", {"Owner": OWNER_ELEMENT, "AccessControlList": {"Grant": listed}})
@@ -62,7 +57,7 @@ async def put_acl(call: S3Call) -> Response:
     elif acl == PUBLIC_READ:
         await public_access.make_bucket_public(call)
     else:
-        await public_access.withdraw_shares(call, call.bucket_path)
+        await public_access.make_bucket_private(call)
     return Response()
 
 
@@ -71,7 +66,7 @@ async def _set_object_acl(call: S3Call, entry: Entry, *, public: bool) -> None:
         if public:
             raise not_implemented_error(f"{PUBLIC_READ} for an old version")
     elif not public:
-        await public_access.withdraw_shares(call, entry.path)
+        await public_access.withdraw_share(call, entry.path)
     if await call.store.supports_public_versions():
         await _set_flag(call, public=public)
     elif public:
