@@ -23,6 +23,7 @@ from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, Directory
 from raftfs_cli.provisioning.credentials import CredentialReconciler
 from raftfs_cli.provisioning.legacy import create_bucket_or_directory, set_bucket_setting
 from raftfs_cli.terminal.history_policy import describe_policy
+from raftfs_cli.terminal.public_access import reporting_activation
 
 TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
 """A new cluster reports UpgradeUnfinished until it has switched to the current data format."""
@@ -98,7 +99,8 @@ class Reconciler:
             present = (await self._client.admin.cluster.settings()).model_dump()
             if changes := {name: value for name, value in wanted.items() if present.get(name) != value}:
                 shown = ", ".join(f"{name} = {value}" for name, value in changes.items())
-                await self._change(f"set {shown}", partial(self._client.admin.cluster.set_settings, changes))
+                async with reporting_activation(self._client, paths.ROOT, () if self._dry_run else changes):
+                    await self._change(f"set {shown}", partial(self._client.admin.cluster.set_settings, changes))
 
     async def _apply_default_cors(self, file: ApplyFile) -> None:
         if file.default_cors is not None and await self._client.admin.cluster.cors() != file.default_cors.origins:
@@ -189,7 +191,8 @@ class Reconciler:
                 if buckets.decode_setting(entry.metadata if entry else {}, name) == wanted:
                     continue
             action = f"{'remove' if wanted is None else 'set'} {_SETTING_LABELS.get(name, name)}"
-            await self._change(action, partial(set_bucket_setting, self._client, spec.path, name, wanted))
+            async with reporting_activation(self._client, spec.path, () if self._dry_run else [name]):
+                await self._change(action, partial(set_bucket_setting, self._client, spec.path, name, wanted))
 
     async def _apply_quota(self, spec: DirectorySpec) -> None:
         given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)

@@ -7,15 +7,17 @@ from typing import TYPE_CHECKING
 from raftfs.common.wording import plural
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.history_policy import describe_policy
+from raftfs_cli.terminal.public_access import describe_bucket_access
 
 if TYPE_CHECKING:
     from raftfs.models import Quota
     from raftfs.models.buckets import Bucket, NotificationRule, PublicAccessBlock
     from raftfs.models.object_lock import ObjectLockConfig
+    from raftfs.models.public_access import PublicAccess
 
 
-def describe_bucket(bucket: Bucket) -> list[str]:
-    """Return one line for each setting, or for each of its rules."""
+def describe_bucket(bucket: Bucket, access: PublicAccess | None) -> list[str]:
+    """Return one line for each setting, or for each of its rules. ``access`` is None if the nodes cannot tell it."""
     usage = bucket.quota
     cors = [f"{' '.join(rule.origins)}: {', '.join(rule.methods)}" for rule in bucket.cors or ()]
     sections: dict[str, list[str]] = {
@@ -27,7 +29,7 @@ def describe_bucket(bucket: Bucket) -> list[str]:
         "history_policy": [describe_policy(bucket.history_policy)],
         "expendable_history": ["yes" if _is_history_expendable(bucket) else "no"],
         "object_lock": [_describe_object_lock(bucket.object_lock)],
-        "public": [_describe_public_access(bucket)],
+        "public": [_describe_public_access(bucket, access)],
         "public_access_block": _describe_public_access_block(bucket.public_access_block),
         "ownership": [bucket.ownership] if bucket.ownership else [],
         "cors": cors,
@@ -81,15 +83,12 @@ def _describe_object_lock(config: ObjectLockConfig | None) -> str:
     return f"enabled, {config.mode} for {period}"
 
 
-def _describe_public_access(bucket: Bucket) -> str:
-    sources = []
-    if bucket.public:
-        sources.append("the ACL public-read")
-    if bucket.policy is not None:
-        sources.append("a policy")
-    if not sources:
-        return "yes" if bucket.is_public else "no"
-    return f"{'yes, through' if bucket.is_public else 'no, despite'} {' and '.join(sources)}"
+def _describe_public_access(bucket: Bucket, access: PublicAccess | None) -> str:
+    if access is not None:
+        return describe_bucket_access(access)
+    return (
+        "yes" if bucket.is_public else "unknown: not through a share or policy, but the ACLs of files were not checked"
+    )
 
 
 def _describe_public_access_block(block: PublicAccessBlock | None) -> list[str]:

@@ -76,6 +76,8 @@ def main() -> None:
         with suppress(ValueError, KeyError):
             error = json.loads(error)["detail"]
         module.fail_json(msg=error.replace("configuration /dev/stdin", "raftfs_apply_file"), rc=code)
+    for line in error.splitlines():  # for example, that suspended public access is in effect now
+        module.warn(line)
     changes = [f"{change['target']}: {change['action']}" for change in json.loads(output)["changes"]]
     module.exit_json(changed=bool(changes), changes=changes, diff={"prepared": "\n".join(changes)})
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import typer
 
@@ -22,6 +22,7 @@ from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.disk_usage import usage_lines
+from raftfs_cli.terminal.public_access import reporting_activation
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -288,9 +289,14 @@ def settings(
         for warning in connection.run_with_client(lambda client: find_drastic_settings(client, updates)):
             confirmation.warn(warning)
     confirmation.ask_if_warned()
-    found = connection.run_with_client(
-        lambda client: client.admin.cluster.set_settings(updates) if updates else client.admin.cluster.settings()
-    ).model_dump(exclude_none=True)
+
+    async def change(client: AsyncClient) -> dict[str, Any]:
+        async with reporting_activation(client, "/", updates):
+            cluster = client.admin.cluster
+            current = await (cluster.set_settings(updates) if updates else cluster.settings())
+        return current.model_dump(exclude_none=True)
+
+    found = connection.run_with_client(change)
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
 
 

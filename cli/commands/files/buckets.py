@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from raftfs import limits
 from raftfs.common.amounts import parse_count, parse_size
 from raftfs.common.buckets import ObjectOwnership, PublicAccessBlock
 from raftfs.common.net.tokens import public_share_name
@@ -23,14 +24,17 @@ from raftfs_cli.commands.files.history_policies import change_limits, confirm_lo
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.bucket_details import describe_bucket, describe_history, describe_versioning
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
+from raftfs_cli.terminal.public_access import SEARCH_S, advise_ending, find_command, name_sources, reporting_activation
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models.buckets import Bucket
+    from raftfs.models.public_access import PublicAccess
 
 app = typer.Typer(help="Manage S3 buckets, which are the top-level directories.", no_args_is_help=True)
 
 _NONE: Final = "none"
+_UNKNOWN: Final = "?"
 _BLOCK_NAMES: Final = PublicAccessBlock.__struct_fields__
 
 
@@ -82,7 +86,7 @@ def create(
 @connection.with_client_options
 def list_buckets() -> None:
     """List the buckets with their usage and main settings."""
-    found = connection.run_with_client(lambda client: client.buckets.list(history_bytes=True))
+    found = connection.run_with_client(_list_with_access)
     rows = [
         (
             one.name,
@@ -92,20 +96,56 @@ def list_buckets() -> None:
             "?" if one.history_bytes is None else output.human_bytes(one.history_bytes),
             describe_versioning(one),
             describe_history(one),
-            "yes" if one.is_public else "no",
+            _summarize_access(one, access),
         )
-        for one in found
+        for one, access in found
     ]
     heads = ("NAME", "FILES", "SIZE", "KEPT", "HISTORY SIZE", "VERSIONING", "HISTORY", "PUBLIC")
-    output.result({"buckets": found}, *output.format_table(heads, rows, right=[1, 2, 3, 4]))
+    shown = [_bucket_json(one, access) for one, access in found]
+    output.result({"buckets": shown}, *output.format_table(heads, rows, right=[1, 2, 3, 4]))
+    if any(row[-1] == _UNKNOWN for row in rows) and not output.is_json_mode():
+        output.say(
+            f"note: PUBLIC {_UNKNOWN} means no share or policy; {find_command('/')} checks the ACLs of all files"
+        )
+
+
+async def _list_with_access(client: AsyncClient) -> list[tuple[Bucket, PublicAccess | None]]:
+    from raftfs.client.api.transfer import for_each  # imported late, like the client, to keep startup fast
+
+    found = await client.buckets.list(history_bytes=True)
+    access_by_name = {}
+
+    async def explain(name: str) -> None:
+        access_by_name[name] = await client.shares._explain_if_permitted(f"/{name}", search_s=0)
+
+    await for_each([one.name for one in found], explain, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    return [(one, access_by_name[one.name]) for one in found]
+
+
+def _summarize_access(bucket: Bucket, access: PublicAccess | None) -> str:
+    if bucket.is_public or (access is not None and access.in_effect):
+        return "yes"
+    return "no" if access is not None and access.is_complete else _UNKNOWN
+
+
+def _bucket_json(bucket: Bucket, access: PublicAccess | None) -> dict[str, Any]:
+    if access is None:
+        return bucket.model_dump()
+    return bucket.model_dump() | {"is_public": bool(access.in_effect), "public_access": access}
+
+
+async def _read_bucket(client: AsyncClient, name: str) -> tuple[Bucket, PublicAccess | None]:
+    bucket = await client.buckets.show(name)
+    search_s = None if bucket.is_public else SEARCH_S
+    return bucket, await client.shares._explain_if_permitted(f"/{name}", search_s=search_s)
 
 
 @app.command()
 @connection.with_client_options
 def show(name: _Name) -> None:
     """Show the settings and usage of a bucket. With --json, this includes the text of its policy."""
-    bucket = connection.run_with_client(lambda client: client.buckets.show(name))
-    output.result(bucket, *describe_bucket(bucket))
+    bucket, access = connection.run_with_client(lambda client: _read_bucket(client, name))
+    output.result(_bucket_json(bucket, access), *describe_bucket(bucket, access))
 
 
 @dataclass
@@ -134,7 +174,9 @@ def set_(
     expendable_history: _ExpendableHistory = None,
     public: Annotated[
         bool | None,
-        typer.Option("--public/--private", help="Let anyone list and read it, or remove its public ACL and policy."),
+        typer.Option(
+            "--public/--private", help="Let anyone list and read it, or remove its ACL, policy and public shares."
+        ),
     ] = None,
     policy: Annotated[str | None, _file_option("An S3 bucket policy")] = None,
     block_public: Annotated[
@@ -182,17 +224,28 @@ def set_(
         raise typer.BadParameter("specify at least one setting")
     if changes.history:
         confirm_lowering(f"/{name}", changes.history, yes=yes)
-    bucket = connection.run_with_client(lambda client: _apply_changes(client, name, changes))
-    output.result(bucket, *describe_bucket(bucket))
+    bucket, access = connection.run_with_client(lambda client: _apply_changes(client, name, changes))
+    output.result(_bucket_json(bucket, access), *describe_bucket(bucket, access))
     if versioning or object_lock:
         _note_missing_policy(bucket)
     if public is False and bucket.is_public and not changes.policy:
+        causes = [] if access is None else access.in_effect
+        if causes and causes[0].path != "/":
+            raise Conflict(
+                f"{name} is still public, through {name_sources(causes)}: {advise_ending(causes, f'/{name}')}"
+            )
         raise Conflict(f"{name} is still public, because / is: end that with `raftfs share delete /`")
-    if public and not bucket.is_public:
+    if public is False and access is not None and access.in_effect and not changes.policy:
+        output.say(f"raftfs: files with their own ACL stay public: {advise_ending(access.in_effect, access.path)}")
+    if public and not _is_listable(bucket, access):
         raise Conflict(
             f"{name} has the ACL public-read, but is not public, because its public access block or the cluster has "
             "ignore_public_acls: change that with --block-public or `raftfs cluster settings`"
         )
+
+
+def _is_listable(bucket: Bucket, access: PublicAccess | None) -> bool:
+    return bucket.is_public if access is None else any(source.covers == "entry" for source in access.in_effect)
 
 
 def _parse_settings(
@@ -289,7 +342,7 @@ def _parse_quota(files: str | None, size: str | None) -> dict[str, int | None]:
     return quota
 
 
-async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> Bucket:
+async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> tuple[Bucket, PublicAccess | None]:
     """The changes are not atomic, so an error names those that were made before it."""
     present = await client.buckets.show(name)
     if changes.public and changes.settings.get("ownership", present.ownership) == "BucketOwnerEnforced":
@@ -301,14 +354,15 @@ async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> B
         )
     done = []
     try:
-        async for subject in _run_steps(client, present, changes):
-            done.append(subject)  # the error needs the partial list
+        async with reporting_activation(client, f"/{name}", changes.settings):
+            async for subject in _run_steps(client, present, changes):
+                done.append(subject)  # the error needs the partial list
     except RaftfsError as error:
         if done:
             error.detail += f"; already changed: {', '.join(done)}"
             error.outcome = None
         raise
-    return await client.buckets.show(name)
+    return await _read_bucket(client, name)
 
 
 async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) -> AsyncIterator[str]:
@@ -319,7 +373,7 @@ async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) ->
         await client.buckets.set_policy(name, None)
         yield "policy"
     if changes.public is False and present.public:
-        with suppress(NotFound):  # a share of / covers the bucket
+        with suppress(NotFound):  # up to release 0.6.0, ``public`` includes a share of /
             await client.shares.delete(public_share_name(path))
         yield "ACL"
     if changes.tags:
@@ -363,7 +417,7 @@ def delete(
     force: Annotated[bool, typer.Option("--force", help="Also delete its files and versions.")] = False,
     yes: Yes = False,
 ) -> None:
-    """Delete a bucket that has no files and no versions, and end its public access.
+    """Delete a bucket that has no files and no versions, and end its share links and public access.
 
     `raftfs trash restore` can restore the bucket for as long as the cluster's history lasts, 30 days by default.
     After that, its versions are permanently deleted.

@@ -22,11 +22,13 @@ from raftfs_cli.terminal.confirmation import Confirmation
 from raftfs_cli.terminal.file_names import display_name
 from raftfs_cli.terminal.object_lock import describe_lock
 from raftfs_cli.terminal.omissions import reporting_omissions
+from raftfs_cli.terminal.public_access import PublicTally, describe_entry
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.client.api.omissions import Omissions
     from raftfs.models import Entry, EntryList
+    from raftfs.models.public_access import PublicAccess, PublicEntryList
 
 HumanSizes = Annotated[
     bool, typer.Option("--human", "--human-readable", "-h", help="Print human-readable sizes, such as 1.5 MiB.")
@@ -217,7 +219,16 @@ def _reversed_with_is_last(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
 @connection.with_read_options
 def stat(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    entry = connection.run_with_client(lambda client: client.stat(path, author=True, **connection.read_option_kwargs()))
+    options = connection.read_option_kwargs()
+
+    async def look_up(client: AsyncClient) -> tuple[Entry, PublicAccess | None]:
+        entry = await client.stat(path, author=True, **options)
+        if _reads_the_past(options):
+            return entry, None
+        search_s = 0 if entry.type == "directory" else None
+        return entry, await client.shares._explain_if_permitted(path, search_s=search_s, **_freshness(options))
+
+    entry, access = connection.run_with_client(look_up)
     rows: list[tuple[str, object]] = [
         ("path", entry.path),
         ("type", entry.type),
@@ -232,10 +243,22 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
         rows.append(("content type", entry.content_type))
     if entry.public:
         rows.append(("acl", "public-read"))
+    if access is not None and (answer := describe_entry(access)):
+        rows.append(("public", answer))
     if entry.object_lock:
         rows.append(("object lock", describe_lock(entry.object_lock)))
     rows += [(f"metadata {key}", value) for key, value in sorted(entry.metadata.items())]
-    output.result(entry, *output.align_columns(rows))
+    shown = entry if access is None else entry.model_dump() | {"public_sources": access.sources}
+    output.result(shown, *output.align_columns(rows))
+
+
+def _reads_the_past(options: dict[str, Any]) -> bool:
+    """Shares and policies have no history, so only the ACLs of the past are known."""
+    return options.get("revision") is not None or options.get("at") is not None
+
+
+def _freshness(options: dict[str, Any]) -> dict[str, Any]:
+    return {name: options[name] for name in ("consistency", "max_staleness") if name in options}
 
 
 class _DirectorySize:
@@ -342,12 +365,13 @@ def find(
     public: Annotated[
         bool,
         typer.Option(
-            "--public", help="Match only entries with the ACL public-read. For shares, use `raftfs share list`."
+            "--public",
+            help="Match only what anyone can read or list, and name the shares, policies and ACLs that allow it.",
         ),
     ] = False,
     null: NulTerminated = False,
 ) -> None:
-    """Find files and directories by name, type, size, age and ACL."""
+    """Find files and directories by name, type, size, age and public access."""
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
     # The files that are older than some age are often deleted by the next command of a pipe.
@@ -359,16 +383,20 @@ def find(
     def matches(entry: Entry) -> bool:
         return (
             (kind is None or entry.type[0] == kind)
-            and (entry.public or not public)
             and (sizes is None or (entry.type == "file" and entry.size in sizes))
             and (ages is None or max(int(now_ms - _modified_ms(entry)) // 1000, 0) in ages)
         )
 
+    tally = PublicTally()
+
     async def show(client: AsyncClient) -> None:
         shown, revision = output.JsonListPrinter(), 0
         for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_option_kwargs()):
-            async for page in _search_by_name(client, top, name, omissions):
+            search = _search_public if public else _search_by_name
+            async for page in search(client, top, name, omissions):
                 found = [entry for entry in page.entries if matches(entry)]
+                if public:
+                    found = [entry for entry in found if tally.count(entry)]
                 revision = page.revision
                 if output.is_json_mode():
                     shown.add(entry.model_dump() for entry in found)
@@ -376,6 +404,8 @@ def find(
                     (output.print_nul_terminated if null else _emit_lines)(entry.path for entry in found)
         if output.is_json_mode():
             shown.finish(next=None, revision=revision)
+        else:
+            tally.report()
 
     with reporting_omissions() as omissions:
         connection.run_with_client(show)
@@ -399,6 +429,33 @@ async def _search_by_name(
         async for page in _list_pages(client, top, omissions=omissions, **connection.read_option_kwargs()):
             if name is None or fnmatchcase(page.entries[0].name, name):
                 yield page
+
+
+async def _search_public(
+    client: AsyncClient, top: str, name: str | None, omissions: Omissions
+) -> AsyncIterator[EntryList | PublicEntryList]:
+    """Like ``_search_by_name``, with the entries' sources of public access where the servers can tell them."""
+    from raftfs.client.api import legacy
+    from raftfs.models.public_access import PublicEntry, PublicEntryList
+
+    options = connection.read_option_kwargs()
+    if not _reads_the_past(options):
+        try:
+            pattern = None if name is None else f"**/{name}"
+            async for public_page in client.shares._public_pages(top, pattern, **_freshness(options)):
+                yield public_page
+            return
+        except legacy.NO_PUBLIC_SOURCES:
+            output.say("raftfs: the servers are too old to check shares and policies: see `raftfs share list`")
+        except NotADirectory:
+            access = await client.shares._explain(top, **_freshness(options))
+            sources = [] if access is None else access.sources
+            async for page in _search_by_name(client, top, name, omissions):
+                entries = [PublicEntry(**entry.model_dump(), public_sources=sources) for entry in page.entries]
+                yield PublicEntryList(entries=entries, next=None, revision=page.revision)
+            return
+    async for page in _search_by_name(client, top, name, omissions):
+        yield page
 
 
 def _parse_size_or_age_range(text: str | None, parse: Callable[[str], int], option: str) -> range | None:

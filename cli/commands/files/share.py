@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 import typer
 
 from raftfs import limits
-from raftfs.common import paths
 from raftfs.common.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.common.net.addresses import names_this_machine
 from raftfs.common.redaction import redact
@@ -20,6 +19,7 @@ from raftfs.errors import ConfigError, NotFound
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.public_access import advise_ending, name_sources
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -137,15 +137,11 @@ def without_verb(
 
 
 def _warn_if_still_public(path: str) -> None:
-    """Name a public share above or below the path, which the command does not touch."""
-    path = paths.normalize(path)
-    for one in connection.run_with_client(lambda client: client.shares.list()):
-        if one.type == "public" and (paths.is_inside(path, one.path) or paths.is_inside(one.path, path)):
-            output.say(
-                f"raftfs: the public share of {one.path} remains; end it with "
-                f"`raftfs share delete {one.name}`, and see `raftfs share list`"
-            )
-            return
+    """Name the shares, policies and ACLs above or below the path that the command does not touch."""
+    access = connection.run_with_client(lambda client: client.shares._explain_if_permitted(path, search_s=0))
+    if access is not None and access.in_effect:
+        verb = "remains" if len(access.in_effect) == 1 else "remain"
+        output.say(f"raftfs: {name_sources(access.in_effect)} {verb}; {advise_ending(access.in_effect, access.path)}")
 
 
 def _warn_about_limitations(link: str, entry: ShareEntry, requested_s: float) -> None:
