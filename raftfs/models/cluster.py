@@ -319,11 +319,11 @@ class LeaderStatus(_Response):
     """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
     meaning as in ``ClusterStatus``.
 
-    Gateways and frontends find the member on their machine by three fields, which a forwarded response omits:
+    Gateways find the member on their machine by three fields, which a forwarded response omits:
 
     - ``is_local``: the request came from the node's own address, or from loopback.
     - ``kernel_id``: the same for all containers on the node's machine, or null if it is unknown.
-    - ``serves_downloads``: the node is ready, is one of several voters, and is not the witness.
+    - ``serves_downloads``: the node is ready, is one of several voters, is not the witness, and lacks no chunks.
     """
 
     cluster_id: str

@@ -1,4 +1,4 @@
-"""Finds the member on this machine, from which a gateway or frontend takes long downloads. No network I/O.
+"""Finds the member on this machine, from which a gateway takes long downloads. No network I/O.
 
 The evidence arrives with the regular queries of ``/v1/cluster/leader``. A wrong or outdated choice costs only time,
 because the member authorizes each read and waits at its own read barrier.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncGenerator
 from functools import partial
 
@@ -16,7 +15,6 @@ from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.net.file_parts import SocketPart
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
-from raftfs.common.outgoing.local_member import is_worth_moving
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
 from raftfs.common.protocol.routes import ROUTES, Delivery
 from raftfs.common.redaction import redact
@@ -92,7 +90,7 @@ class Forwarder:
             try:
                 with self.directory.count_read_in_flight(node):
                     first, pending = pending, None
-                    response = await self._try_read(request, node, silence_s, first)
+                    response = await self._try_read_from_node(request, node, silence_s, first)
             except ATTEMPT_ERRORS as error:
                 self.directory.note_failure(node)
                 reason = f"{node}: {str(error) or 'timed out'}"
@@ -111,47 +109,8 @@ class Forwarder:
             return best
         raise errors.Unavailable(f"no node responded in time; the last attempt failed with {reason}")
 
-    async def _try_read(
-        self, request: Request, node: str, silence_s: float, pending: PendingFastPathAttempt | None
-    ) -> NodeResponse:
-        """Like ``_try_read_from_node``, but take a long download from the member on this machine if possible."""
-        local_url = self.directory.local_follower() if _may_move_to_local_member(request) else None
-        if local_url is None or local_url == node:
-            return await self._try_read_from_node(request, node, silence_s, pending)
-        response = await self._try_read_from_node(request, node, silence_s, pending, streams_long_body=False)
-        if not is_worth_moving(response):
-            return response
-        response.close()
-        if (local_response := await self._try_local_member(request, local_url)) is not None:
-            return local_response
-        return await self._try_read_from_node(request, node, silence_s, None)
-
-    async def _try_local_member(self, request: Request, url: str) -> NodeResponse | None:
-        """Return None if another node may do better."""
-        member = self.directory.local_member
-        headers = forward_headers(request, timeout_s=request.remaining_s(), requires_auth=self.requires_auth)
-        sent_s = time.monotonic()
-        try:
-            async with asyncio.timeout(limits.LOCAL_MEMBER_WAIT_S):
-                response = await self.upstream.send(RequestHead(url, request.method, request.target, headers), None)
-        except ATTEMPT_ERRORS as error:
-            member.record_failure(url, sent_s, str(error) or "timed out")
-            return None
-        if response.status >= 500:
-            response.close()
-            member.record_failure(url, sent_s, f"it responded with status {response.status}")
-            return None
-        member.record_success()
-        return response
-
     async def _try_read_from_node(
-        self,
-        request: Request,
-        node: str,
-        silence_s: float,
-        pending: PendingFastPathAttempt | None,
-        *,
-        streams_long_body: bool = True,
+        self, request: Request, node: str, silence_s: float, pending: PendingFastPathAttempt | None
     ) -> NodeResponse:
         """Send a read to one node and return its response, giving up if the node is silent for ``silence_s``. Raises
         ATTEMPT_ERRORS."""
@@ -165,9 +124,7 @@ class Forwarder:
             with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
                 head = RequestHead(node, request.method, request.target, headers)
                 if _is_framed(request):
-                    return await upstream.send_prefer_multiplexed(
-                        head, pending=future, streams_long_body=streams_long_body
-                    )
+                    return await upstream.send_prefer_multiplexed(head, pending=future)
                 return await upstream.send(head, None)
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
@@ -184,12 +141,6 @@ class Forwarder:
         silence_s = limits.WATCH_SILENCE_S_MAX if ROUTES[request.route].endless else None
         body = _stream_body(response, silence_s, request.peer.supports_zero_copy)
         return Response(body, status=response.status, headers=end_to_end_headers(response))
-
-
-def _may_move_to_local_member(request: Request) -> bool:
-    """Return True for a download that has enough time for another node if the local member fails."""
-    is_download = request.method == "GET" and request.route in ("files", "link")
-    return is_download and request.remaining_s() > 2 * limits.LOCAL_MEMBER_WAIT_S
 
 
 def _is_framed(request: Request) -> bool:

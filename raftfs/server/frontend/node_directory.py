@@ -24,7 +24,6 @@ from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.common.net.resolver import RESOLVER
-from raftfs.common.outgoing.local_member import LocalMember
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.errors import Unavailable
 from raftfs.server.frontend.upstream import Upstream
@@ -51,9 +50,6 @@ class LeaderQueryResponse(msgspec.Struct):
     members: list[_MemberAddress] = []
     cluster_id: str | None = None
     identity: str | None = None
-    is_local: bool = False
-    kernel_id: str | None = None
-    serves_downloads: bool = False
 
 
 _decode_leader_response = msgspec.json.Decoder(LeaderQueryResponse).decode
@@ -115,7 +111,6 @@ class NodeDirectory:
         self._is_closed = False
         self._tracking_timer: asyncio.TimerHandle | None = None
         self._configured = frozenset(map(self._add_node, nodes))
-        self.local_member = LocalMember(self._configured)
         self._cluster_id: str | None = None  # like the identity, as a configured node has last reported it
         self._identity: str | None = None
 
@@ -135,7 +130,6 @@ class NodeDirectory:
         if not members:
             return
         for url in self._nodes.keys() - members - self._configured:
-            self.local_member.forget(url)
             for query in self._nodes.pop(url).late_queries:
                 query.cancel()
 
@@ -149,11 +143,6 @@ class NodeDirectory:
             if url != self._own_url and self.is_allowed_url(url) and not self._is_in_backoff(url):
                 return self._add_node(url)
         return self._leader
-
-    def local_follower(self) -> str | None:
-        """Return the URL of the member on this machine, if it serves downloads and is not known to lead."""
-        url = self.local_member.url(self._newest_term)
-        return None if url == self.known_leader() else url
 
     def note_leader_hint(self, url: str) -> None:
         if not self.is_allowed_url(url) or (url := url.rstrip("/")) == self._own_url:
@@ -333,7 +322,6 @@ class NodeDirectory:
             )
         except (*ATTEMPT_ERRORS, Unavailable, *UNDECODABLE) as error:
             log.debug("%s did not report a leader: %s", url, error)
-            self.local_member.forget(url)
             return None
         if url in self._configured:
             self._cluster_id = response.cluster_id
@@ -341,10 +329,7 @@ class NodeDirectory:
         node.is_foreign = self._is_other_cluster(response)
         if node.is_foreign:
             self.forget_leader(url)
-            self.local_member.forget(url)
             return None
-        if url in self._nodes:  # it may have been removed during the query
-            self.local_member.observe(url, response)
         node.latency_s = min(time.monotonic() - started_s, _LATENCY_S_MAX)
         for member in response.members:
             if self.is_allowed_url(member.url):

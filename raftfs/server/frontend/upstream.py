@@ -104,11 +104,9 @@ class Upstream:
         body: bytes = b"",
         on_connected: Callable[[], None] | None = None,
         pending: asyncio.Future[FramedResponse] | None = None,
-        *,
-        streams_long_body: bool = True,
     ) -> NodeResponse:
         """Like ``send``, but use the multiplexed connection if possible. ``pending`` is the future response if the
-        fast path has already sent the request. Without ``streams_long_body``, a long download has the status 0."""
+        fast path has already sent the request."""
         node = head.node
         tls = self._tls_context(node)
         buffered = None
@@ -116,7 +114,7 @@ class Upstream:
             buffered = BufferedResponse.from_frame(node, head.method, head.target, await pending)
         elif (multiplexed := self._pool.get(node, tls)) is not None:
             buffered = await multiplexed.request(head.method, head.target, head.headers, body, on_connected)
-        if buffered is not None and (buffered.status != 0 or not streams_long_body):
+        if buffered is not None and buffered.status != 0:
             return buffered
         sent_s = asyncio.get_running_loop().time()
         response = await self.send(head, body, on_connected=on_connected)
