@@ -27,6 +27,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.server.api.files.mount_lookup import mount_lookup_response
 from raftfs.server.api.files.reading import file_response, head_response, may_exceed_frame, size_exceeding_frame
+from raftfs.server.consensus import MovableRead
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
 from raftfs.server.service.options import ReadInfo, ReadOptions
@@ -82,7 +83,8 @@ class FastPathReads:
             # The slow path takes over in time to enforce each request's own deadline.
             timeout_s = min(limits.READ_TRY_S, *(call.request.timeout_s / 2 for call, _ in reads))
             options = ReadOptions(consistency, timeout_s=timeout_s)
-            age_ms = await self._service.read_gate.authorize_and_wait(None, options)
+            with MovableRead():
+                age_ms = await self._service.read_gate.authorize_and_wait(None, options)
             async for some in _in_slices(reads):
                 self._look_up_cached(deque(some), consistency, age_ms)
         except Exception:  # the slow path will hit the same error

@@ -20,6 +20,7 @@ from raftfs.server.consensus.log.segments import verify_segment
 from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.consensus.member import Consensus
+from raftfs.server.consensus.read_barrier import FollowerBehind, MovableRead
 from raftfs.server.consensus.recovery.position_file import LogPositionFile
 from raftfs.server.consensus.recovery.rejoin import RejoinStage
 from raftfs.server.consensus.recovery.rejoin_file import RejoinFile
@@ -35,10 +36,12 @@ __all__ = [
     "Configuration",
     "Consensus",
     "ConsensusStatus",
+    "FollowerBehind",
     "Journal",
     "LogPositionFile",
     "LogSizeLimits",
     "MemberRecord",
+    "MovableRead",
     "PeerStatus",
     "PeerTransport",
     "RejoinFile",

@@ -17,6 +17,7 @@ from raftfs.common.protocol.local_reads import BARRIER_TARGET, HEARTBEAT_TARGET
 from raftfs.server.api.access.s3_keys import as_key_caller
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import int_schema
+from raftfs.server.consensus import FollowerBehind, MovableRead
 from raftfs.server.service import ReadOptions, Service
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, process_name
@@ -55,7 +56,11 @@ class LocalReadRoutes(RouteGroup):
         keys = _parse_list(request, "keys", _DIGEST, limits.LOCAL_READ_KEYS_MAX)
         salts = _parse_list(request, "salts", _SALTS, 1)
         known_salts = bytes.fromhex(salts[0]) if salts and query.get("run") == self._run else None
-        await service.read_gate.authorize_and_wait(ROOT, ReadOptions(timeout_s=request.remaining_s()), "admin")
+        try:
+            with MovableRead():
+                await service.read_gate.authorize_and_wait(ROOT, ReadOptions(timeout_s=request.remaining_s()), "admin")
+        except FollowerBehind:  # the gateway sends its reads to the leader
+            raise errors.Unavailable("this node is behind the leader", retry_after_s=1.0) from None
         position = service.wal_position(known_salts, query.get("frames"))
         leader_url = service.cluster.leader_url
         # After the position was taken, so that no key sees what was written after its revocation.
