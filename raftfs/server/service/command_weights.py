@@ -75,7 +75,7 @@ def count_items(command: c.Command) -> int:
 
 
 def is_large(command: c.Command) -> bool:
-    """Return True if even a fast disk takes much longer to apply a command than to replicate it."""
+    """Return True if a slow disk should apply only one such command at a time."""
     items_min = limits.DELETED_COLD_KEYS_MAX if type(command) is c.DeleteKeys else _LARGE_TRANSACTION_OPERATIONS_MIN
     return count_items(command) >= items_min
 

@@ -1,4 +1,4 @@
-"""The leader bounds the bulk commands in the log, so that other requests do not queue behind all of them."""
+"""A leader with a hard disk bounds the bulk commands in the log, so that other requests do not queue behind all of them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import RaftfsError, Unavailable
-from raftfs.server.service.prefetch.member import PROBE_REQUEST
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.rehearsal import Rehearser
@@ -19,28 +18,30 @@ from tests.support.three_services import FakeCluster
 LARGE = limits.DELETED_COLD_KEYS_MAX
 
 
-@asynccontextmanager
-async def during_deletion(three: FakeCluster, keys: int = LARGE) -> AsyncIterator[None]:
-    started = asyncio.Event()
-    ended = asyncio.Event()
+HARD_DISK_WRITE_S = 0.012
+CLOUD_VOLUME_WRITE_S = 0.005
 
-    async def report_warm(_peer: str, _payload: memoryview) -> bytes:
-        return b""
 
-    async def check() -> None:
-        started.set()
-        await ended.wait()
-
+async def prepare(three: FakeCluster, write_s: float) -> None:
     for path in ("/first/0", "/second/0"):
         await three.put(path, b"", parents=True)
     three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
-    three.services["n2"].context.transport.set_handler(PROBE_REQUEST, report_warm)
-    command = c.DeleteKeys([c.KeyDeletion(f"/first/{number}", recursive=True) for number in range(keys)])
-    first = asyncio.create_task(three.leader.proposer.propose(command, timeout_s=600, check=check))
-    await asyncio.wait_for(started.wait(), 20)
-    yield
-    ended.set()
-    await asyncio.gather(first, return_exceptions=True)
+    for _ in range(20):
+        three.leader.context.consensus.log_latency.record(0.0, write_s)
+
+
+def first_deletion(keys: int) -> c.DeleteKeys:
+    return c.DeleteKeys([c.KeyDeletion(f"/first/{number}", recursive=True) for number in range(keys)])
+
+
+@asynccontextmanager
+async def during_deletion(
+    three: FakeCluster, keys: int = LARGE, write_s: float = HARD_DISK_WRITE_S
+) -> AsyncIterator[None]:
+    """Hold the share of a deletion that is being replicated."""
+    await prepare(three, write_s)
+    async with three.leader.proposer.prefetcher.admission.admit(first_deletion(keys), three.clock.monotonic() + 600):
+        yield
 
 
 async def delete_second(three: FakeCluster, keys: int = LARGE, timeout_s: float = 600) -> None:
@@ -60,6 +61,32 @@ async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
         assert not is_second_deleted(three)
     await second
     assert is_second_deleted(three)
+
+
+async def test_cloud_volume_needs_no_admission(three: FakeCluster) -> None:
+    async with during_deletion(three, write_s=CLOUD_VOLUME_WRITE_S):
+        for _ in range(3):
+            three.leader.context.consensus.log_latency.record(0.0, 0.4)  # behind a checkpoint
+        await delete_second(three)
+        assert is_second_deleted(three)
+
+
+async def test_commands_hold_no_share_during_their_check_or_before_their_turn(three: FakeCluster) -> None:
+    started = asyncio.Event()
+    ended = asyncio.Event()
+
+    async def check() -> None:
+        started.set()
+        await ended.wait()
+
+    await prepare(three, HARD_DISK_WRITE_S)
+    propose = three.leader.proposer.propose
+    both = asyncio.gather(*(propose(first_deletion(LARGE), timeout_s=600, check=check) for _ in range(2)))
+    await asyncio.wait_for(started.wait(), 20)
+    await delete_second(three)
+    assert is_second_deleted(three)
+    ended.set()
+    await both
 
 
 async def test_only_a_large_transaction_waits(three: FakeCluster) -> None:
@@ -85,7 +112,7 @@ async def test_smaller_commands_share_what_one_checkpoint_writes(three: FakeClus
     assert (await excess).revision > single.revision
 
 
-async def test_fast_disk_takes_many_smaller_commands_at_once(three: FakeCluster) -> None:
+async def test_disk_with_fast_checkpoints_takes_many_smaller_commands_at_once(three: FakeCluster) -> None:
     writes = [c.CommitFile(f"/second/{number}", 0, b"") for number in range(249)]
     async with during_deletion(three, keys=40):
         await asyncio.wait_for(three.leader.proposer.propose(c.Transaction([], writes), timeout_s=600), 20)

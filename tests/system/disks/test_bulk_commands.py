@@ -1,4 +1,4 @@
-"""The log does not wait for the disk reads of a bulk command, because members load its pages before it is proposed."""
+"""The log does not wait for the disk reads of a bulk command, and no request waits for those of a follower."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from pathlib import Path
 import pytest
 import urllib3
 
+import raftfs
 from raftfs import limits
 from raftfs.common.buckets import BucketConfiguration
 from raftfs.common.disk import portability
 from raftfs.common.disk.cache_probe import sample_uncached_pages
-from raftfs.fault_injection.slow_disk import FAST, HARD_DISK, SlowDisk
+from raftfs.common.http import header_names
+from raftfs.fault_injection.slow_disk import CLOUD_VOLUME, FAST, HARD_DISK, SlowDisk
 from raftfs.server.state import commands as c
 from raftfs.server.state.rehearsal import Rehearser
 from raftfs.testing import LocalCluster
@@ -104,16 +106,18 @@ def cache_all_databases(cluster: LocalCluster, disks: dict[str, SlowDisk]) -> No
     wait_for(lambda: count_keys_per_command(cluster) == 100)
 
 
-def evict_database(cluster: LocalCluster, node: str) -> None:
-    def evict() -> None:
-        for name in ("state.db", "state.db-wal"):
-            with (cluster.data_dir(node) / name).open("rb") as file:
-                os.fsync(file.fileno())
-                portability.drop_page_cache(file.fileno())
+def drop_cached_pages(cluster: LocalCluster, node: str) -> None:
+    for name in ("state.db", "state.db-wal"):
+        with (cluster.data_dir(node) / name).open("rb") as file:
+            os.fsync(file.fileno())
+            portability.drop_page_cache(file.fileno())
 
-    wait_for(lambda: evict() or count_keys_per_command(cluster) == limits.DELETED_COLD_KEYS_MAX)
-    evict()
-    assert exists_on(cluster, node, "/other")
+
+def evict_database(cluster: LocalCluster, leader: str) -> None:
+    cold_keys = limits.DELETED_COLD_KEYS_MAX
+    wait_for(lambda: drop_cached_pages(cluster, leader) or count_keys_per_command(cluster) == cold_keys)
+    drop_cached_pages(cluster, leader)
+    assert exists_on(cluster, leader, "/other")
 
 
 def exists_on(cluster: LocalCluster, node: str, path: str) -> bool:
@@ -140,15 +144,44 @@ def test_leader_proposes_nothing_until_it_has_the_pages(filled: Setup) -> None:
     assert [path for path in paths if exists_on(cluster, leader, path)] == paths[len(results) :]
 
 
-@pytest.mark.deep
-def test_leader_waits_for_a_cold_follower_but_never_fails_for_it(filled: Setup) -> None:
+def test_uncached_cloud_volume_is_not_cold(filled: Setup) -> None:
+    cluster, disks = filled
+    leader = cluster.leader()
+    cache_all_databases(cluster, disks)
+    evict_database(cluster, leader)
+    disks[leader].set_model(CLOUD_VOLUME)
+    wait_for(lambda: drop_cached_pages(cluster, leader) or count_keys_per_command(cluster) == 100)
+
+
+def test_no_request_waits_for_a_cold_follower(filled: Setup) -> None:
     cluster, disks = filled
     follower = next(node for node in cluster.nodes if node != cluster.leader())
+    url = cluster.url_of(follower)
+    paths = PATHS[1::30]
     cache_all_databases(cluster, disks)
-    evict_database(cluster, follower)
-    with disks[follower].hold("read"):
-        started_s = time.monotonic()
-        assert delete_keys(cluster, PATHS[1::30], "late").status == 200
-        assert time.monotonic() - started_s >= limits.PREFETCH_FOLLOWER_S_MAX
-        assert count_keys_per_command(cluster) == 100  # it no longer counts
-    assert not exists_on(cluster, follower, PATHS[1])
+    cluster.stop(follower)  # empties SQLite's cache
+    cluster.start(follower)
+    with cluster.client() as fs:
+        fs.admin.cluster.wait(timeout=60)
+        fs.write("/other", b"old", ack="all")
+        assert urllib3.request("GET", f"{url}/v1/files/other").data == b"old"
+        drop_cached_pages(cluster, follower)
+        with disks[follower].hold("read"):
+            assert len(delete_keys(cluster, paths, "late").json()["results"]) == len(paths)
+            fs.write("/other", b"new")
+            fs.mkdir("/empty")
+            fs.rename("/empty", "/renamed")
+
+            def get(target: str, **headers: str) -> urllib3.BaseHTTPResponse:
+                return urllib3.request("GET", url + target, headers=headers, retries=False, timeout=60)
+
+            assert get("/v1/files/other").data == b"new"
+            assert get(f"/v1/files{paths[0]}").status == 404
+            assert get("/v1/dirs/renamed").status == 200
+            with raftfs.Client([url]) as only_follower:
+                assert {only_follower.read("/other") for _ in range(50)} == {b"new"}  # also in frames
+            # Frontends, gateways and watchers have other nodes to try.
+            assert get("/v1/files/other", **{str(header_names.FORWARDED): "1"}).status == 503
+            assert get("/v1/local-reads/barrier").status == 503
+            assert get("/v1/watch").status == 503
+    wait_for(lambda: get("/v1/files/other", **{str(header_names.FORWARDED): "1"}).data == b"new")

@@ -87,7 +87,7 @@ class KeyDeletions:
         """Return as many keys as can be loaded well within a request's deadline, and applied without a long pause."""
         if len(keys) <= limits.DELETED_COLD_KEYS_MAX:
             return keys
-        if await self._proposer.has_cold_member():
+        if await self._proposer.is_cold():
             count = limits.DELETED_COLD_KEYS_MAX
         elif self._buckets.state_of(keys[0].path).versioning.status is not None:
             count = limits.DELETED_VERSIONED_KEYS_MAX

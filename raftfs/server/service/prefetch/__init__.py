@@ -1,5 +1,5 @@
-"""Loads the pages of a bulk command on all members before it is proposed (docs/design/state.md#uncached-pages).
+"""Keeps bulk commands from blocking the log on a slow disk (docs/design/state.md#uncached-pages).
 
-On the leader, ``survey`` finds the members with a cold database, and ``coordinator`` has them rehearse the command.
-``member`` serves both requests on each node. ``admission`` then bounds the commands that enter the log together.
+``member`` finds out whether this node's database is cold, and rehearses commands. On a cold leader, ``coordinator``
+waits for that. ``admission`` then bounds the commands that enter the log together. All are idle on fast disks.
 """

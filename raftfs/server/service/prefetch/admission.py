@@ -1,4 +1,4 @@
-"""Bounds the bulk commands in the log, so that other requests do not queue behind all of them."""
+"""Bounds the bulk commands in the log of a slow disk, so that other requests do not queue behind all of them."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class BulkAdmission:
         self._items_of_others = WeightedSemaphore(_ITEMS_MIN)
 
     @asynccontextmanager
-    async def admit(self, command: Command, patience_s: float) -> AsyncIterator[None]:
-        """Raises Unavailable (not applied) if other commands take all of ``patience_s``."""
+    async def admit(self, command: Command, deadline_s: float) -> AsyncIterator[None]:
+        """Raises Unavailable (not applied) if other commands keep it waiting until ``deadline_s``."""
         if is_large(command):
             queue = self._large_commands
             share = 1
@@ -41,9 +41,8 @@ class BulkAdmission:
             yield
             return
 
-        deadline_s = self._now_s() + patience_s
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(deadline_s - self._now_s()):
                 await queue.acquire(share)
         except TimeoutError:
             detail = "the leader is still applying other large changes: try again"

@@ -1,10 +1,9 @@
-"""The leader's part in prefetching: it has the cold members rehearse a command, and decides how long to wait."""
+"""The leader's part in prefetching: it rehearses a command, and decides how long to wait for that."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Set
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -13,14 +12,12 @@ from raftfs.errors import Overloaded, RaftfsError, Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.prefetch.admission import BulkAdmission
 from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST, MemberPrefetcher
-from raftfs.server.service.prefetch.survey import CacheSurvey
 
 _log = logging.getLogger(__name__)
 
 
 class _Job(NamedTuple):
     task: asyncio.Task[None]
-    leader_ready: asyncio.Event
     expires_s: float
 
 
@@ -28,30 +25,33 @@ class Prefetcher:
     def __init__(self, context: ServiceContext, local: MemberPrefetcher) -> None:
         self._context = context
         self._local = local
-        self.survey = CacheSurvey(context, self._local)
         self.admission = BulkAdmission(context, self._local)
         self._slots = asyncio.Semaphore(limits.PREFETCH_THREADS)
         # By fingerprint. A job outlives a request that times out, so that retries make progress whatever their timeout.
         self._jobs: dict[bytes, _Job] = {}
         self._unfinished: set[asyncio.Task[None]] = set()
 
-    async def load(self, envelope: bytes, fingerprint: bytes, members: Set[str], timeout_s: float) -> None:
-        """Have ``members`` load the pages of a command. Raises Unavailable if the leader needs more time, and
-        Overloaded (both not applied). A follower never causes an error."""
+    async def is_cold(self) -> bool:
+        return await self._local.is_cold()
+
+    async def is_disk_slow(self) -> bool:
+        """Return True if bulk commands need ``admission``."""
+        return self._local.has_slow_writes or await self._local.is_cold()
+
+    async def load(self, envelope: bytes, fingerprint: bytes, timeout_s: float) -> None:
+        """Load the pages of a command. Raises Unavailable if that needs more time, and Overloaded (both not
+        applied)."""
         self._drop_expired_jobs()
         job = self._jobs.get(fingerprint)
         if job is None:
             if len(self._unfinished) >= limits.PREFETCH_JOBS_MAX:
-                if self._context.config.id not in members:
-                    return
                 detail = "too many large changes are waiting for the leader's disk"
                 raise Overloaded(detail, outcome="not_applied", retry_after_s=1.0)
-            job = self._jobs[fingerprint] = self._start_job(envelope, members)
+            job = self._jobs[fingerprint] = self._start_job(envelope)
         await asyncio.wait([job.task], timeout=timeout_s)
-        if not job.leader_ready.is_set():
+        if not job.task.done():
             detail = "the leader is still waiting for its disk to prepare this change: try again"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
-        # An unfinished job continues, to find out which follower is late.
         self._jobs.pop(fingerprint, None)
 
     def _drop_expired_jobs(self) -> None:
@@ -61,28 +61,20 @@ class Prefetcher:
                 job.task.cancel()
                 del self._jobs[fingerprint]
 
-    def _start_job(self, envelope: bytes, members: Set[str]) -> _Job:
-        leader_ready = asyncio.Event()
-        if self._context.config.id not in members:
-            leader_ready.set()
-        task = self._context.background.spawn(self._run_job(envelope, members, leader_ready), "prefetch")
+    def _start_job(self, envelope: bytes) -> _Job:
+        task = self._context.background.spawn(self._run_job(envelope), "prefetch")
         self._unfinished.add(task)
         task.add_done_callback(self._unfinished.discard)
-        return _Job(task, leader_ready, self._context.clock.monotonic() + 2 * limits.PREFETCH_S_MAX)
+        return _Job(task, self._context.clock.monotonic() + 2 * limits.PREFETCH_S_MAX)
 
-    async def _run_job(self, envelope: bytes, members: Set[str], leader_ready: asyncio.Event) -> None:
-        async with self._slots, asyncio.TaskGroup() as group:
-            followers = [name for name in members - {self._context.config.id} if not self.survey.is_ignored(name)]
-            requests = {group.create_task(self._rehearse_on(name, envelope)): name for name in followers}
-            if not leader_ready.is_set():
-                await self._rehearse_here(envelope)
-                leader_ready.set()
-            if not requests:
-                return
-            _, late = await asyncio.wait(requests, timeout=limits.PREFETCH_FOLLOWER_S_MAX)
-            for request in late:
-                request.cancel()
-                self.survey.ignore(requests[request])
+    async def _run_job(self, envelope: bytes) -> None:
+        context = self._context
+        async with self._slots:
+            # Their disks are probably as slow as this one. Nobody reads from a witness, so it may fall behind.
+            followers = context.consensus.configuration.voters - {context.config.id, context.reader.placement().witness}
+            for follower in followers:
+                context.background.spawn(self._send_hint(follower, envelope), "prefetch hint")
+            await self._rehearse_here(envelope)
 
     async def _rehearse_here(self, envelope: bytes) -> None:
         try:
@@ -91,12 +83,10 @@ class Prefetcher:
         except Exception:
             _log.exception("the rehearsal of a command failed, so applying it may have to wait for the disk")
 
-    async def _rehearse_on(self, follower: str, envelope: bytes) -> None:
+    async def _send_hint(self, follower: str, envelope: bytes) -> None:
         transport = self._context.transport
-        try:
+        with suppress(RaftfsError):  # it is down, or runs a release that cannot rehearse
             await transport.request(follower, REHEARSAL_REQUEST, envelope, timeout_s=limits.PREFETCH_S_MAX)
-        except RaftfsError:
-            self.survey.ignore(follower)
 
     async def close(self) -> None:
         await self._local.close()

@@ -1,9 +1,10 @@
-"""A member's part in prefetching: it reports whether its database is cold, and rehearses commands."""
+"""A member's part in prefetching: it finds out whether its database is cold, and rehearses commands."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from contextlib import suppress
 from typing import Final
 
@@ -18,11 +19,12 @@ from raftfs.server.state.writer_priority import LowPriorityWork
 
 _log = logging.getLogger(__name__)
 
-PROBE_REQUEST: Final = "cache"
 REHEARSAL_REQUEST: Final = "rehearse"
-COLD: Final = b"cold"
 
 _MEASUREMENT_S_MAX: Final = 0.1
+_PROBE_VALID_TIMES: Final = 30  # a probe is valid for this multiple of its duration, so that probing costs little
+_PROBE_VALID_S_MIN: Final = 0.25
+_PROBE_VALID_S_MAX: Final = 5.0
 _BACKLOG_POLL_S: Final = 0.05
 
 
@@ -35,20 +37,41 @@ class MemberPrefetcher:
         self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
         self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
         self._measurement: asyncio.Task[float] | None = None
+        self._probe: asyncio.Task[bool] | None = None
+        self._probe_expires_s = -math.inf  # infinite while it runs
+        self._hinted_rehearsals: set[asyncio.Task[None]] = set()
         self._is_closed = False
-        context.transport.set_handler(PROBE_REQUEST, self._on_probe)
         context.transport.set_handler(REHEARSAL_REQUEST, self._on_rehearsal)
 
     @property
     def regions_per_checkpoint(self) -> int:
         return self._wal.regions_per_checkpoint
 
+    @property
+    def has_slow_writes(self) -> bool:
+        return self._context.consensus.log_latency.is_like_hard_disk
+
     async def is_cold(self) -> bool:
-        """Return True if the disk is slow to read uncached parts of the database, or is still writing changed ones."""
+        """Return True if a slow disk has to read uncached parts of the database, or is still writing changed ones."""
         if self._is_closed:
             return False
-        if self._wal.write_back.is_running:
+        if self._wal.write_back.is_running and self.has_slow_writes:
             return True
+        if self._probe is None or self._probe_expires_s <= self._context.clock.monotonic():
+            self._probe_expires_s = math.inf
+            self._probe = self._context.background.spawn(self._run_probe(), "cache probe")
+        return await asyncio.shield(self._probe)
+
+    async def _run_probe(self) -> bool:
+        now_s = self._context.clock.monotonic
+        started_s = now_s()
+        try:
+            return await self._has_slow_reads()
+        finally:
+            valid_s = _PROBE_VALID_TIMES * (now_s() - started_s)
+            self._probe_expires_s = now_s() + min(max(valid_s, _PROBE_VALID_S_MIN), _PROBE_VALID_S_MAX)
+
+    async def _has_slow_reads(self) -> bool:
         pages = await self._probe_threads.run(sample_uncached_pages, self._rehearser.files)
         if not pages:
             return False
@@ -71,7 +94,7 @@ class MemberPrefetcher:
             return self._is_closed or now_s() > deadline_s
 
         # In an older state, a step of pruning would read the pages of the previous step.
-        await self._context.consensus.barrier(timeout_s=limits.PREFETCH_FOLLOWER_S_MAX)
+        await self._context.consensus.barrier(timeout_s=limits.PREFETCH_S_MAX)
         if self._is_closed:
             return
         try:
@@ -87,12 +110,18 @@ class MemberPrefetcher:
                 return
             await asyncio.sleep(_BACKLOG_POLL_S)
 
-    async def _on_probe(self, _peer: str, _payload: memoryview) -> bytes:
-        return COLD if await self.is_cold() else b""
-
     async def _on_rehearsal(self, _peer: str, payload: memoryview) -> bytes:
-        await self.rehearse(bytes(payload))
+        """The request is only a hint that the command will follow: the leader does not wait for the rehearsal."""
+        if len(self._hinted_rehearsals) < limits.PREFETCH_JOBS_MAX:
+            task = self._context.background.spawn(self._rehearse_if_cold(bytes(payload)), "prefetch")
+            self._hinted_rehearsals.add(task)
+            task.add_done_callback(self._hinted_rehearsals.discard)
         return b""
+
+    async def _rehearse_if_cold(self, envelope: bytes) -> None:
+        if await self.is_cold():
+            with suppress(RaftfsError):  # it reads the pages when it applies the command
+                await self.rehearse(envelope)
 
     async def close(self) -> None:
         self._is_closed = True

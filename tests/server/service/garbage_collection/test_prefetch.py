@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import threading
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import ExitStack, asynccontextmanager
 
@@ -11,7 +12,7 @@ import pytest
 
 from raftfs import limits
 from raftfs.common.buckets import BucketConfiguration
-from raftfs.server.service.prefetch.member import COLD, PROBE_REQUEST, REHEARSAL_REQUEST
+from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import commands as c
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -23,22 +24,21 @@ from tests.support.three_services import FakeCluster
 
 @asynccontextmanager
 async def during_prefetch(three: FakeCluster, work: Coroutine[None, None, object]) -> AsyncIterator[None]:
-    """Run the block while ``work`` waits for the rehearsal of a cold follower."""
+    """Run the block while the prefetch of ``work`` waits for a gradual checkpoint of the leader's hard disk."""
     started = asyncio.Event()
-    ended = asyncio.Event()
+    ended = threading.Event()
 
-    async def report_cold(_peer: str, _payload: memoryview) -> bytes:
-        return COLD
+    def hanging_clock() -> float:
+        ended.wait(60)
+        return 0.0
 
-    async def rehearse(_peer: str, _payload: memoryview) -> bytes:
+    async def on_hint(_peer: str, _payload: memoryview) -> bytes:
         started.set()
-        await ended.wait()
         return b""
 
     three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
-    follower = three.services["n2"].context.transport
-    follower.set_handler(PROBE_REQUEST, report_cold)
-    follower.set_handler(REHEARSAL_REQUEST, rehearse)
+    three.services["n2"].context.transport.set_handler(REHEARSAL_REQUEST, on_hint)
+    three.machines["n1"].wal.write_back.start([], hanging_clock)
     task = asyncio.create_task(work)
     await asyncio.wait_for(started.wait(), 20)
     three.clock.advance(5)
