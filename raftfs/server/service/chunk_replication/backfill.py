@@ -69,6 +69,7 @@ class Backfill:
         self._scanned_seq: int | None = None
         self.missing = MissingChunks()
         self._corrupt_digests: set[bytes] = set()  # local replicas found corrupt since the last round
+        self._arriving_digests: set[bytes] = set()  # queued, but probably in flight: none has had to be fetched since
         self._slots_to_compare: set[int] = set()
         self._is_counted = False  # the first comparison under this table has ended
         self._scanned_index = 0  # the chunks referenced at this log index have been scanned
@@ -115,6 +116,13 @@ class Backfill:
     def is_complete(self) -> bool:
         """Whether this node has every chunk assigned to it, except the newest ones, which may be in flight."""
         return self.backfilled_index > 0 and not self._has_pending_work
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Like ``is_complete``, but chunks may be in flight for several rounds, as they are on a slow link."""
+        if self.missing.backlog or not self.missing.queued.keys() <= self._arriving_digests:
+            return False
+        return self.backfilled_index > 0
 
     @property
     def _has_pending_work(self) -> bool:
@@ -340,7 +348,9 @@ class Backfill:
         refs = [chunk.ref for chunk in newest]
         if refs and self._complete_index:
             await self._untrack_unneeded_chunks(refs)
+            self._arriving_digests |= self.missing.new.keys()
         self.missing.enqueue_new()
+        self._arriving_digests &= self.missing.queued.keys()
 
     async def _queue_corrupt_chunks(self) -> None:
         if corrupt := self._corrupt_digests.copy():
@@ -399,6 +409,7 @@ class Backfill:
         more chunks, which ends the round."""
         if not refs:
             return True
+        self._arriving_digests.clear()
         sources, all_responded = await self._replicas.locate_replicas([ref.digest for ref in refs])
         if unavailable := [digest for digest, peers in sources.items() if not peers]:
             restored = await self._replicas.restore_local_replicas(unavailable)

@@ -25,7 +25,11 @@ _batch_decoder: Final = msgspec.msgpack.Decoder(list[bytes])
 
 
 class ChunkFetcher:
-    """Fetches chunks from peers. Prefers responsive peers, then peers that should have the chunk, then fast links."""
+    """Fetches chunks from peers. Prefers responsive peers, then peers that should have the chunk, then fast links.
+
+    Without a placement table, the leader should have it. Its link carries every write, whereas nothing is known about
+    the path between two followers.
+    """
 
     def __init__(self, context: ServiceContext, health: PeerHealth, relay: RelayReceiver) -> None:
         self._relay = relay
@@ -65,13 +69,15 @@ class ChunkFetcher:
         # Rotate the list to spread the load over peers that have the same chunks.
         shift = digest[0 if owners is None else 1] % max(1, len(peers))
         if owners is None:
+            preferred = {peer for peer in peers if peer == self._consensus.leader_id}
             avoided = {peer for peer in peers if not self._transport.connected(peer)}
         else:
+            preferred = set(owners)
             avoided = self._health.unresponsive_members()
         is_slow = self._health.links.is_link_slow
         return sorted(
             peers[shift:] + peers[:shift],
-            key=lambda peer: (peer in avoided, peer not in sources, peer not in (owners or ()), is_slow(peer)),
+            key=lambda peer: (peer in avoided, peer not in sources, peer not in preferred, is_slow(peer)),
         )[::-1]
 
     def max_concurrent_fetches(self) -> int:
@@ -79,8 +85,9 @@ class ChunkFetcher:
 
     async def filter_not_in_flight(self, refs: list[ChunkRef]) -> list[ChunkRef]:
         """Return the chunks that the leader is not already sending to this node. With a slow link or disk, chunks
-        arrive long after the log entries that reference them."""
-        refs = [ref for ref in refs if ref.digest not in self._relay.ordered]
+        arrive long after the log entries that reference them. A pull from a relay counts only while the leader waits
+        for it: one that the leader has given up on can trickle for minutes."""
+        refs = [ref for ref in refs if ref.digest not in self._relay.arrived]
         leader = self._consensus.leader_id
         if leader is None or not self._health.links.may_have_trailing_transfers():
             return refs

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import random
 import shutil
@@ -15,11 +16,12 @@ from raftfs import limits
 from raftfs.server.chunks import FOLDERS, ChunkCorrupt, hash_chunk
 from raftfs.server.service.chunk_replication.backfill_cursor import CURSOR_FILE
 from raftfs.server.service.chunk_replication.missing_chunks import Backlog, SeqRange
+from raftfs.server.service.chunk_replication.relay.messages import StoreOrder, encode_order
 from raftfs.server.state.commands import ChunkRef, CommitFile, UploadBegin, UploadChunk
 from tests.server.service.chunk_replication.counting_store import CountingStore
 from tests.server.service.placed_chunks import set_placement
 from tests.support.corruption import flip_bit_in_place
-from tests.support.three_services import FakeCluster, fake_cluster
+from tests.support.three_services import FakeCluster, block_puts, fake_cluster, until
 
 CHUNK_LENGTH = 16
 
@@ -55,6 +57,52 @@ async def restart(cluster: FakeCluster, name: str) -> CountingStore:
 
 def requests(cluster: FakeCluster, kind: str) -> int:
     return sum(cluster.network.requests[name, kind] for name in cluster.names)
+
+
+async def test_chunks_come_from_the_leader_unless_it_lacks_them(cluster: FakeCluster) -> None:
+    fetcher = cluster.services["n3"].replicas.fetcher
+    for members, source in (("n1 n2", "n1"), ("n2", "n2")):
+        digests = await add_chunks(cluster, members, 16, f"/from-{source}")
+        assert {(await fetcher.fetch_chunk(digest))[1] for digest in digests} == {source}
+
+
+async def test_pull_that_the_leader_has_given_up_on_does_not_delay_backfill(cluster: FakeCluster) -> None:
+    (digest,) = await add_chunks(cluster, "n1 n2", 1)
+    cluster.network.block("n2", "chunk.pull")
+    order = encode_order(StoreOrder(0, digest, "n2", False, False))
+    pull = asyncio.create_task(cluster.leader.context.transport.request("n3", "chunk.relay", order, timeout_s=600))
+    await until(lambda: requests(cluster, "chunk.pull") == 1)
+    await cluster.backfill("n3")
+    assert cluster.digests("n3") == {digest}
+    assert not pull.done()
+    cluster.network.unblock("n2", "chunk.pull")
+    await pull
+
+
+async def test_member_offers_no_downloads_while_it_lacks_chunks(cluster: FakeCluster) -> None:
+    member = cluster.services["n3"]
+    await cluster.put("/first", b"")
+    await cluster.backfill("n3")
+    assert member.cluster.serves_downloads
+    await add_chunks(cluster, "n1", 3)
+    async with cluster.member_down("n1"):
+        await cluster.backfill("n3")
+    assert not member.cluster.serves_downloads
+    await cluster.backfill("n3")
+    assert member.cluster.serves_downloads
+
+
+async def test_member_offers_downloads_while_an_upload_is_arriving(cluster: FakeCluster) -> None:
+    member = cluster.services["n3"]
+    await cluster.put("/first", b"")
+    await cluster.backfill("n3")
+    block_puts(cluster, "n3")
+    await cluster.put("/f", os.urandom(limits.CHUNK_BYTES))
+    for _ in range(3):
+        member.replicas.pusher.health.links.record_relay_progress("n1", None)  # bytes are moving
+        await member.backfill.run_round()
+        assert cluster.missing_chunks("n3") == 1
+        assert member.cluster.serves_downloads
 
 
 async def test_small_chunks_are_fetched_in_batches(cluster: FakeCluster) -> None:

@@ -31,8 +31,8 @@ class RelayReceiver:
         self._store = store
         self._groups = groups
         self._counters = counters
-        # The digests of the orders in progress. The transport limits the number of concurrent requests.
-        self.ordered: list[bytes] = []
+        # The digests of the orders that only wait for the disk. The transport limits the number of concurrent requests.
+        self.arrived: list[bytes] = []
         self._storing: dict[bytes, memoryview] = {}  # arrived, but not readable from the disk yet
         self._offered: dict[bytes, memoryview] = {}  # not pulled yet; this only saves a read from the disk
         self._transport.set_handler("chunk.relay", self._on_order)
@@ -40,19 +40,19 @@ class RelayReceiver:
 
     async def _on_order(self, leader: str, payload: memoryview) -> bytes:
         order, data = decode_order(payload)
-        self.ordered.append(order.digest)
+        if order.source is not None:
+            data = await self._pull(leader, order, order.source)
+        if len(order.digest) != DIGEST_BYTES or not 0 < len(data) <= limits.CHUNK_BYTES:
+            raise InvalidRequest("invalid request: expected a digest and a chunk")
+        self.arrived.append(order.digest)
         try:
-            if order.source is not None:
-                data = await self._pull(leader, order, order.source)
-            if len(order.digest) != DIGEST_BYTES or not 0 < len(data) <= limits.CHUNK_BYTES:
-                raise InvalidRequest("invalid request: expected a digest and a chunk")
             # The next member need not wait for this one's disk, because it verifies the bytes itself.
             self._offer(order, data)
             self._background.spawn(self._report(leader, order, has_arrived=True), "arrival of a chunk")
             await self._groups.store({order.digest: data}, verified=False, grouped=order.grouped)
         finally:
-            self.ordered.remove(order.digest)
-            if order.digest not in self.ordered:
+            self.arrived.remove(order.digest)
+            if order.digest not in self.arrived:
                 self._storing.pop(order.digest, None)
         if order.source is not None:
             self._counters.relayed += 1
