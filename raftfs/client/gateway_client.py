@@ -220,6 +220,11 @@ class GatewayClient(AsyncClient):
         """Start learning the cluster's members now, because the first request may come after the endpoints are gone."""
         self._transport.open()
 
+    def avoid_local_member(self) -> None:
+        """Make this client and its views download as if no member ran on this machine."""
+        channel = self._transport.channel
+        channel.profile = replace(channel.profile, prefers_local_member=False)
+
     async def has_access_control(self) -> bool:
         """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject this caller."""
         return (await self.auth.whoami()).name is not None

@@ -23,6 +23,13 @@ Listen = Annotated[
 TlsCert = Annotated[Path | None, typer.Option(help="TLS certificate of the server (PEM).")]
 TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certificate (PEM).")]
 Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]
+LocalDownloads = Annotated[
+    bool,
+    typer.Option(
+        "--local-downloads/--no-local-downloads",
+        help="Take large downloads from the node on this machine. Disable this if its disk is slower than the network.",
+    ),
+]
 
 
 def load_tls_credentials(

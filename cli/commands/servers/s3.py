@@ -11,7 +11,15 @@ import typer
 
 from raftfs.limits import LOCAL_READ_BUSY_READS_DEFAULT
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
+from raftfs_cli.commands.servers.gateway import (
+    Insecure,
+    Listen,
+    LocalDownloads,
+    TlsCert,
+    TlsKey,
+    load_tls_credentials,
+    serve_gateway,
+)
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
 from raftfs_cli.process.startup import gc_paused
 
@@ -36,7 +44,8 @@ _NodeDataDir = Annotated[
     typer.Option(
         metavar="DIR",
         envvar="RAFTFS_NODE_DATA_DIR",
-        help="Data directory of a node on this machine, from which the gateway then reads objects directly.",
+        help="Data directory of a node on this machine, from which the gateway then reads objects directly. "
+        "--no-local-downloads overrides it.",
     ),
 ]
 _LocalReadConcurrency = Annotated[
@@ -78,6 +87,7 @@ def run(
             help="Length of a day in lifecycle rules. For tests only: a shorter day deletes objects sooner.",
         ),
     ] = _DAY_S,
+    local_downloads: LocalDownloads = True,
     node_data_dir: _NodeDataDir = None,
     local_read_concurrency: _LocalReadConcurrency = LOCAL_READ_BUSY_READS_DEFAULT,
     tls_cert: TlsCert = None,
@@ -102,7 +112,9 @@ def run(
         from raftfs_cli.process.serving import set_up_logging
         from raftfs_cli.process.workers import ProcessOptions
 
-        replica = None if node_data_dir is None else _local_replica(node_data_dir)
+        replica = None
+        if node_data_dir is not None and local_downloads:
+            replica = _local_replica(node_data_dir)
 
     receivers = _parse_webhooks(notify or [], notify_secret, notify_token or [])
     formats = _parse_record_formats(notify_format or [], receivers)
@@ -118,7 +130,10 @@ def run(
     config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats, local_replica=replica)
 
     def create_server() -> S3Server:
-        return S3Server(config, AccessKeyCache(cluster))
+        keys = AccessKeyCache(cluster)
+        if not local_downloads:
+            keys.gateway_store.avoid_local_member()
+        return S3Server(config, keys)
 
     serve_gateway(create_server, cluster.endpoints, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
 

@@ -5,7 +5,15 @@ from __future__ import annotations
 import typer
 
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
+from raftfs_cli.commands.servers.gateway import (
+    Insecure,
+    Listen,
+    LocalDownloads,
+    TlsCert,
+    TlsKey,
+    load_tls_credentials,
+    serve_gateway,
+)
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat, Workers
 from raftfs_cli.process.startup import gc_paused
 
@@ -22,6 +30,7 @@ def run(
     tls_key: TlsKey = None,
     insecure: Insecure = False,
     host_name: HostName = None,
+    local_downloads: LocalDownloads = True,
     workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
@@ -45,7 +54,10 @@ def run(
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
 
     def create_server() -> WebdavServer:
-        return WebdavServer(config, CallerAuthenticator(cluster))
+        client = GatewayClient.from_options(cluster)
+        if not local_downloads:
+            client.avoid_local_member()
+        return WebdavServer(config, CallerAuthenticator(cluster, client))
 
     process = ProcessOptions("webdav", listen, workers, log_format, exit_with_stdin)
     serve_gateway(create_server, cluster.endpoints, process)

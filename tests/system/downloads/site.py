@@ -26,8 +26,8 @@ from tests.support.releases import PREVIOUS
 
 MIB = 1024 * 1024
 NODES = ("n1", "n2", "n3")
-GATEWAYS = ("s3", "webdav", "frontend")
-_PORT_KINDS = ("node", "peer", *GATEWAYS)
+GATEWAYS = ("s3", "webdav")
+_PORT_KINDS = ("node", "peer", "frontend", *GATEWAYS)
 _WAIT_S = 90.0
 
 

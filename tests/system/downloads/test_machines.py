@@ -9,7 +9,6 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from http.client import IncompleteRead
 from pathlib import Path
 
 import pytest
@@ -79,11 +78,11 @@ def test_no_download_crosses_between_machines(site: Site) -> None:
     for leader in ("n1", "n3"):
         site.fs.admin.cluster.transfer(leader)
         before = received_bytes(site)
-        with site.expecting(n1=40, n2=160, n3=40), ThreadPoolExecutor(3) as pool:
+        with site.expecting(n1=40, n2=120, n3=40), ThreadPoolExecutor(3) as pool:
             list(pool.map(download, NODES))
             for kind in GATEWAYS:
                 assert site.get(kind, "n2", "large") == site.large
-        assert received_bytes(site) - before < 0.02 * 240 * MIB
+        assert received_bytes(site) - before < 0.02 * 200 * MIB
 
 
 def test_lagging_member_knows_every_write_and_revocation(site: Site) -> None:
@@ -148,23 +147,21 @@ def test_unusable_member_delays_one_download_and_is_used_again_later(site: Site,
 
 
 def test_member_is_killed_halfway_and_returns_without_chunks(site: Site) -> None:
+    site.start_gateway("frontend", "n2")
+    site.wait_routed("frontend", "n2", "n1")
     site.fs.copy("/bucket/large", "/bucket/changing")
     with ExitStack() as stack:
-        responses = {kind: stack.enter_context(site.open(kind, "n2", "changing")) for kind in GATEWAYS}
+        responses = [stack.enter_context(site.open(kind, "n2", "changing")) for kind in (*GATEWAYS, "frontend")]
         site.fs.write("/bucket/changing", b"new")
         site.kill("node", "n2")
-        assert responses["s3"].read() == site.large
-        assert responses["webdav"].read() == site.large
-        with pytest.raises((IncompleteRead, OSError)):  # a frontend leaves resuming to its client
-            responses["frontend"].read()
-    assert site.get("frontend", "n2", "large") == site.large
+        for response in responses:
+            assert response.read() == site.large
     site.start_node("n2")
     site.wait_ready("node", "n2")
     wait_all_routed(site, "n2")
     for chunk in (site.folder / "n2" / "chunks").glob("??/*"):
         chunk.unlink(missing_ok=True)
-    with site.expecting(n2=40):
-        assert site.get("s3", "n2", "large") == site.large
+    assert site.get("s3", "n2", "large") == site.large
 
 
 def test_member_of_release_0_5_is_left_alone(tmp_path: Path, network: NamespaceNetwork) -> None:

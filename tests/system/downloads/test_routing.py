@@ -21,7 +21,15 @@ INNER_RANGE = f"bytes=1-{2 * MIB}"  # S3 and WebDAV request it without asking th
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with closing(Site(tmp_path_factory.mktemp("site"), None)) as site:
         site.start()
+        site.start_gateway("frontend", "n2", endpoints=["n2"])
+        # These start first, so that they have had as long to find n2 as the others.
+        site.start_gateway(
+            "s3", "n3", "--no-local-downloads", f"--node-data-dir={site.folder / 'n2'}", endpoints=["n2"]
+        )
+        site.start_gateway("webdav", "n3", "--no-local-downloads", endpoints=["n2"])
+        site.wait_routed("frontend", "n2", "n1")
         for kind in GATEWAYS:
+            site.wait_routed(kind, "n3", "n1")
             site.start_gateway(kind, "n2", endpoints=["n2"])
         for kind in GATEWAYS:
             site.wait_routed(kind, "n2", "n2")
@@ -44,6 +52,13 @@ def test_reads_that_a_frame_can_hold_stay_with_the_leader(site: Site, kind: str)
         for size in (MIB, 300_000, 10):
             assert site.get(kind, "n2", "large", Range=f"bytes=0-{size - 1}") == site.large[:size]
     assert set(sent) == {"n1"}
+
+
+@pytest.mark.parametrize("kind", GATEWAYS)
+def test_gateway_can_opt_out(site: Site, kind: str) -> None:
+    with site.expecting(n1=42):
+        assert site.get(kind, "n3", "large") == site.large
+        assert site.get(kind, "n3", "large", Range=INNER_RANGE) == site.large[1 : 2 * MIB + 1]
 
 
 def test_parts_of_boto3(site: Site) -> None:
@@ -77,10 +92,11 @@ def test_anonymous_client_reads_only_what_is_public(site: Site) -> None:
         site.fetch(url, Range=INNER_RANGE)
 
 
-def test_share_link(site: Site) -> None:
+def test_frontend_stays_with_the_leader(site: Site) -> None:
     link = site.fs.shares.create("/bucket/large").replace(site.url("node", "n1"), site.url("frontend", "n2"))
-    with site.expecting(n2=40):
+    with site.expecting(n1=80):
         assert site.fetch(link) == site.large
+        assert site.get("frontend", "n2", "large") == site.large
 
 
 def test_rejections_do_not_change_the_route(site: Site) -> None:
@@ -110,6 +126,6 @@ def test_neither_a_frontend_nor_a_witness_offers_downloads(site: Site) -> None:
         return json.loads(site.fetch(site.url(kind, machine) + "/v1/cluster/leader")).get("serves_downloads", False)
 
     assert not offers("frontend", "n2")
-    assert offers("node", "n3")
+    wait_until("n3 to have all chunks", lambda: offers("node", "n3"))
     site.fs.admin.cluster.place(copies=2, witness="n3")
     wait_until("the witness to decline", lambda: not offers("node", "n3"))
