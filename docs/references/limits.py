@@ -33,6 +33,7 @@ SECTIONS = {
         "REQUEST_DEADLINE_S_MAX": "Longest timeout that a request can ask for",
         "BODY_IDLE_S_MAX": "Time that an upload may send nothing",
         "RESPONSE_IDLE_S_MAX": "Time that a download may accept nothing",
+        "UPSTREAM_SILENCE_S_MAX": "Time that a download through a frontend waits for an unresponsive node",
         "UPLOAD_EXPIRY_S_DEFAULT": "Lifetime of an unfinished upload that can be resumed (default)",
         "PRIVATE_UPLOAD_IDLE_S": "Time that other uploads outlive a client or gateway that died or is cut off",
         "MOUNT_UPLOAD_IDLE_S": "Time that the uploaded parts of an unsaved file outlive a dead or cut-off mount",

@@ -11,6 +11,7 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import aiohttp
@@ -137,10 +138,11 @@ class Download:
                 if arrived:
                     yield arrived
                 del arrived, source  # the rest may take hours
+                wait_limit = partial(asyncio.timeout, self._transport.options.attempt_s)
                 requested = relayed = 0
                 while requested == relayed and self._position < self.stop:
                     requested = min(limits.CLIENT_BLOCK_BYTES, self.stop - self._position)
-                    part = SocketPart(socket, requested, silence_s=self._transport.options.attempt_s)
+                    part = SocketPart(socket, requested, wait_limit)
                     yield part
                     relayed = len(part)
                     self._position += relayed

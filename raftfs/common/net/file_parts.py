@@ -9,7 +9,11 @@ import select
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Final
+from contextlib import AbstractAsyncContextManager
+from typing import Final, TypeAlias
+
+WaitLimit: TypeAlias = Callable[[], AbstractAsyncContextManager[object]]
+"""Returns a context for one wait for data, which raises TimeoutError if the source is silent for too long."""
 
 _POLL_MS_MAX: Final = 10
 _polling_threads: Final = threading.BoundedSemaphore(2)
@@ -143,35 +147,34 @@ def socket_of(transport: asyncio.Transport) -> Descriptor:
 class SocketPart:
     """A body part that consists of the next ``size`` bytes of the socket ``source``, which must have no other reader.
 
-    If ``silence_s`` is set, the part ends early when ``source`` closes or is silent for that many seconds. The code
-    that created the part then fetches the missing bytes from another node.
+    The part ends early when ``source`` closes or exceeds ``wait_limit``. The code that created the part must check its
+    length afterwards, and either fetch the missing bytes from another node or raise an error.
     """
 
-    def __init__(self, source: Descriptor, size: int, silence_s: float | None = None) -> None:
-        self.source, self._size, self.silence_s = source, size, silence_s
+    def __init__(self, source: Descriptor, size: int, wait_limit: WaitLimit) -> None:
+        self.source = source
+        self._size = size
+        self._wait_limit = wait_limit
 
     def __len__(self) -> int:
         return self._size
 
     async def wait_readable(self) -> bool:
-        """Wait until ``source`` has data. Return False if none arrives within ``silence_s``."""
+        """Wait until ``source`` has data. Return False if none arrives in time."""
         loop = asyncio.get_running_loop()
         ready = asyncio.Event()
         loop.add_reader(self.source.fd, ready.set)
         try:
-            async with asyncio.timeout(self.silence_s):
+            async with self._wait_limit():
                 return await ready.wait()
         except TimeoutError:
             return False
         finally:
             loop.remove_reader(self.source.fd)
 
-    def try_truncate(self, missing: int) -> bool:
-        """Shorten the part by ``missing`` bytes and return True, or return False if ``silence_s`` is not set."""
-        if self.silence_s is None:
-            return False
+    def truncate(self, missing: int) -> None:
+        """Shorten the part by ``missing`` bytes."""
         self._size -= missing
-        return True
 
 
 def _truncated_file_error() -> OSError:

@@ -31,7 +31,7 @@ async def receive_blocks(download: Download, block_bytes: int) -> AsyncGenerator
                 if isinstance(part, bytes):
                     space[:], count = memoryview(part)[taken : taken + len(space)], len(space)
                 elif not (count := await _receive_some(part, space)):
-                    part.try_truncate(len(part) - taken)  # the download requests the missing bytes again
+                    part.truncate(len(part) - taken)  # the download requests the missing bytes again
                 taken, filled, left = taken + count, filled + count, left - count
                 if filled == len(block):
                     yield block

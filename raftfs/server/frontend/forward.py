@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
+import math
+from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
-
-import aiohttp
 
 from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names, json_response
-from raftfs.common.net.file_parts import SocketPart
+from raftfs.common.net.file_parts import SocketPart, WaitLimit
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
@@ -101,7 +100,7 @@ class Forwarder:
                 self.directory.note_success(node)
             if response.status < 500:
                 request.relayed = True
-                return await self._relay_response(request, response)
+                return await self._relay_response(request, node, response)
             with contextlib.suppress(*ATTEMPT_ERRORS):
                 last = await buffer_response(request, response)
                 best = more_specific_error(best, last)
@@ -127,7 +126,7 @@ class Forwarder:
                     return await upstream.send_prefer_multiplexed(head, pending=future)
                 return await upstream.send(head, None)
 
-    async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
+    async def _relay_response(self, request: Request, node: str, response: NodeResponse) -> Response:
         """Stream a node's response to the client; a small response is buffered instead."""
         if isinstance(response, BufferedResponse) and _is_relayed_whole(request, response):
             return Response(response.body, status=response.status, headers=end_to_end_headers(response))
@@ -136,11 +135,26 @@ class Forwarder:
         if not has_body or (size is not None and size <= limits.INLINE_BYTES_MAX):
             try:
                 return await buffer_response(request, response)
-            except aiohttp.ClientPayloadError as error:
+            except ATTEMPT_ERRORS as error:
                 raise _interrupted_error(response, error) from error
-        silence_s = limits.WATCH_SILENCE_S_MAX if ROUTES[request.route].endless else None
-        body = _stream_body(response, silence_s, request.peer.supports_zero_copy)
+        wait_limit: WaitLimit
+        if ROUTES[request.route].endless:
+            wait_limit = partial(asyncio.timeout, limits.WATCH_SILENCE_S_MAX)
+        else:
+            wait_limit = partial(self._limit_wait_for_body, node)
+        body = _stream_body(response, wait_limit, request.peer.supports_zero_copy)
         return Response(body, status=response.status, headers=end_to_end_headers(response))
+
+    @contextlib.asynccontextmanager
+    async def _limit_wait_for_body(self, node: str) -> AsyncIterator[None]:
+        """Raise TimeoutError if the node is frozen or powered off. One that responds to probes gets longer, because it
+        may be waiting for a slow disk or link, and a frontend cannot resume the download elsewhere."""
+        silence_s = limits.UPSTREAM_SILENCE_S_MAX
+        deadline_s = asyncio.get_running_loop().time() + limits.RESPONSE_IDLE_S_MAX
+        async with asyncio.timeout(silence_s) as timeout:
+            extend = partial(extend_timeout, timeout, math.inf)  # the watch has its own bounds
+            with LivenessWatch(self.upstream.liveness, node, silence_s, ProbeResult.RUNNING, deadline_s, extend):
+                yield
 
 
 def _is_framed(request: Request) -> bool:
@@ -167,14 +181,14 @@ def _redirect_to_node(request: Request, node: str) -> Response:
 
 
 async def _stream_body(
-    response: NodeResponse, silence_s: float | None, takes_sockets: bool
+    response: NodeResponse, wait_limit: WaitLimit, takes_sockets: bool
 ) -> AsyncGenerator[bytes | SocketPart, None]:
-    """Yield the body of a node's response. If it is interrupted, or stalls for ``silence_s`` (a frozen or powered-off
-    node), the client's connection is aborted too, so a truncated file never looks complete."""
+    """Yield the body of a node's response. If it is interrupted, or stalls beyond ``wait_limit``,
+    the client's connection is aborted too, so a truncated file never looks complete."""
     left_bytes = response.content_length or 0
     try:
         while True:
-            async with asyncio.timeout(silence_s):
+            async with wait_limit():
                 piece = await read_next_body_bytes(response)
             if not piece:
                 return
@@ -186,18 +200,19 @@ async def _stream_body(
                     yield arrived
                 left_bytes -= len(arrived)
                 del piece, arrived, source  # the rest may take hours
-                yield SocketPart(socket, left_bytes)
+                part = SocketPart(socket, left_bytes, wait_limit)
+                yield part
+                if missing := left_bytes - len(part):
+                    raise errors.Unavailable(f"the response from {response.host} lacks its last {missing} bytes")
                 return
-    except TimeoutError:
-        raise errors.Unavailable(f"{response.host} sent no data for {silence_s:g} s") from None
-    except aiohttp.ClientPayloadError as error:
+    except ATTEMPT_ERRORS as error:
         raise _interrupted_error(response, error) from error
     finally:
         response.close()
 
 
-def _interrupted_error(response: NodeResponse, error: aiohttp.ClientPayloadError) -> errors.Unavailable:
-    return errors.Unavailable(f"the response from {response.host} was interrupted: {error}")
+def _interrupted_error(response: NodeResponse, error: Exception) -> errors.Unavailable:
+    return errors.Unavailable(f"the response from {response.host} was interrupted: {str(error) or 'timed out'}")
 
 
 def _check_hop_limit(request: Request) -> None:

@@ -239,7 +239,8 @@ async def read_small_body(response: NodeResponse) -> bytes:
 async def buffer_response(request: Request, response: NodeResponse) -> Response:
     """Read a node's small response completely, and return it for the client. Raises ATTEMPT_ERRORS."""
     try:
-        body = await read_small_body(response)
+        async with asyncio.timeout(limits.UPSTREAM_SILENCE_S_MAX):
+            body = await read_small_body(response)
     finally:
         response.close()
     headers = end_to_end_headers(response)

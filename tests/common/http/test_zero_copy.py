@@ -35,7 +35,8 @@ async def relay(data: bytes) -> bytes:
         transport, _ = await loop.create_connection(asyncio.Protocol, sock=target)
         pace = ClientPace()
         pace.record(FAST_CLIENT_BYTES)  # only a fast client gets a pipe
-        await ZeroCopySender(transport, pace).send(SocketPart(Descriptor(os.dup(source.fileno())), len(data)))
+        part = SocketPart(Descriptor(os.dup(source.fileno())), len(data), lambda: asyncio.timeout(60))
+        await ZeroCopySender(transport, pace).send(part)
         transport.close()
         return client.recv(len(data), socket.MSG_WAITALL)
 

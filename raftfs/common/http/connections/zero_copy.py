@@ -77,13 +77,10 @@ class ZeroCopySender:
                 if await part.wait_readable():
                     continue
                 received = 0
-            except OSError as error:
-                if not part.try_truncate(left):
-                    raise _truncated_response_error(left) from error
-                return
+            except OSError:
+                received = 0
             if received == 0:
-                if not part.try_truncate(left):
-                    raise _truncated_response_error(left)
+                part.truncate(left)
                 return
             left -= received
             while self._piped_bytes or self._unsent:
@@ -146,7 +143,3 @@ def _create_pipe() -> _Pipe:
     with suppress(PermissionError):
         fcntl.fcntl(write_end.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     return _Pipe(read_end, write_end)
-
-
-def _truncated_response_error(missing_bytes: int) -> Unavailable:
-    return Unavailable(f"the response from a node was cut off: {missing_bytes} bytes are missing")
