@@ -23,6 +23,8 @@ class Quota(_Response):
     - ``files``, ``bytes``: the current files.
     - ``kept_files``, ``kept_bytes``: the old versions that history policies keep. Other old versions never count.
     - ``counts_kept``: the limits apply to the sum of both. False for a quota that was set before data format 6.
+    - ``unfinished_bytes``: the data of unfinished uploads, which ``bytes_max`` bounds separately. Null without that
+      limit, in the description of a bucket, and from a node before release 0.7.0.
     """
 
     path: str
@@ -33,6 +35,7 @@ class Quota(_Response):
     kept_files: int = 0
     kept_bytes: int = 0
     counts_kept: bool = False
+    unfinished_bytes: int | None = None
 
     @property
     def counted_files(self) -> int:

@@ -122,6 +122,8 @@ def quota(
         counted = "(count toward the limit)" if found.counts_kept else "(not counted)"
         shown.append(("kept versions", found.kept_files, "" if found.files_max is None else counted))
         shown.append(("kept bytes", found.kept_bytes, "" if found.bytes_max is None else counted))
+    if found.unfinished_bytes:
+        shown.append(("unfinished bytes", found.unfinished_bytes, "(bounded separately; see `raftfs uploads list`)"))
     output.result(found, *output.align_columns(shown, right=[1]))
 
 
@@ -131,15 +133,20 @@ def _limit_text(limit: int | None) -> int | str:
 
 def _print_quotas(quotas: list[Quota]) -> None:
     shows_kept = any(one.kept_files for one in quotas)
+    shows_unfinished = any(one.unfinished_bytes for one in quotas)
     heads = ["FILES", "LIMIT", "BYTES", "LIMIT"]
     if shows_kept:
         heads += ["KEPT", "KEPT-BYTES", "COUNTED"]
+    if shows_unfinished:
+        heads.append("UNFINISHED")
     heads.append("PATH")
     rows = []
     for one in quotas:
         row = [one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max)]
         if shows_kept:
             row += [one.kept_files, one.kept_bytes, "yes" if one.counts_kept else "no"]
+        if shows_unfinished:
+            row.append("-" if one.unfinished_bytes is None else one.unfinished_bytes)
         rows.append([*row, one.path])
     table = output.format_table(heads, rows, right=range(len(heads) - 1))
     output.result({"quotas": quotas}, *table)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -17,6 +18,7 @@ from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT, PATH_S
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
 from raftfs.server.state import Reader
+from raftfs.server.state.chunks.uploads import sum_upload_bytes
 from raftfs.server.state.commands import Quota, SetQuota
 from raftfs.server.state.files.quota_list import list_quotas
 from raftfs.server.state.files.quotas import load_quota
@@ -43,7 +45,7 @@ class QuotaRoutes(RouteGroup):
             parse_read_options(request),
             lambda reader: reader.run_query(list_quotas, readable_roots("get-settings"), last, limit),
         )
-        return json_response({"quotas": [quota_json(one) for one in found], "next": next_after})
+        return json_response({"quotas": await self._describe(found), "next": next_after})
 
     @operation(
         "GET /v1/quotas/{path}",
@@ -54,9 +56,10 @@ class QuotaRoutes(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
-        read = partial(_quota_response, path)
-        response, _ = await self.service.files.query(path, parse_read_options(request), read, needed="get-settings")
-        return response
+        read = partial(_require_quota, path)
+        quota, _ = await self.service.files.query(path, parse_read_options(request), read, needed="get-settings")
+        (described,) = await self._describe([quota])
+        return json_response(described)
 
     @json_write_endpoint(
         "PUT /v1/quotas/{path}",
@@ -68,10 +71,22 @@ class QuotaRoutes(RouteGroup):
     async def put(self, request: Request, write: WriteOptions, body: models.QuotaRequest) -> Response:
         command = SetQuota(normalize(request.path), body.files_max, body.bytes_max)
         await self.service.proposer.write(command, write)
-        return await when_cached(_quota_response, command.path, self.service.reader)
+        quota = await when_cached(_require_quota, command.path, self.service.reader)
+        (described,) = await self._describe([quota])
+        return json_response(described)
+
+    async def _describe(self, quotas: Sequence[Quota]) -> Sequence[dict[str, Any]]:
+        """The count of unfinished bytes scans all uploads, so directories without a limit on bytes go without it."""
+        limited = [one.path for one in quotas if one.bytes_max is not None]
+        unfinished: dict[str, int] = {}
+        if limited:
+            unfinished = await self.service.list_thread.call_repeatable(
+                lambda reader: reader.run_query(sum_upload_bytes, limited)
+            )
+        return [quota_json(one, unfinished.get(one.path)) for one in quotas]
 
 
-def _quota_response(path: str, reader: Reader) -> Response:
+def _require_quota(path: str, reader: Reader) -> Quota:
     quota = reader.run_query(load_quota, path)
     if quota is None:
         raise (
@@ -79,8 +94,9 @@ def _quota_response(path: str, reader: Reader) -> Response:
             if reader.run_query(stat_path, path) is None
             else NotADirectory(f"{path} is a file")
         )
-    return json_response(quota_json(quota))
+    return quota
 
 
-def quota_json(quota: Quota) -> dict[str, Any]:
-    return {name: getattr(quota, name) for name in models.Quota.model_fields}
+def quota_json(quota: Quota, unfinished_bytes: int | None = None) -> dict[str, Any]:
+    stored = {name: getattr(quota, name) for name in models.Quota.model_fields if name != "unfinished_bytes"}
+    return {**stored, "unfinished_bytes": unfinished_bytes}

@@ -8,6 +8,7 @@ references. An unreferenced chunk loses its row, and the chunk store may delete 
 from __future__ import annotations
 
 import json
+import posixpath
 import sqlite3
 from collections.abc import Sequence
 from typing import NamedTuple, NoReturn
@@ -68,13 +69,25 @@ class UploadSummary(NamedTuple):
     name: str | None
     expires_at_ms: int
     size: int
+    path: str
 
 
 def summarize_uploads(db: sqlite3.Connection, path: str = paths.ROOT) -> list[UploadSummary]:
     """Return the uploads at or below ``path``. This scans all uploads."""
     prefix = paths.join(path, "")
-    query = "SELECT id, name, expires_at_ms, offset FROM upload WHERE path = ? OR substr(path, 1, ?) = ?"
+    query = "SELECT id, name, expires_at_ms, offset, path FROM upload WHERE path = ? OR substr(path, 1, ?) = ?"
     return [UploadSummary(*row) for row in db.execute(query, (path, len(prefix), prefix))]
+
+
+def sum_upload_bytes(db: sqlite3.Connection, directories: Sequence[str]) -> dict[str, int]:
+    """Return the size of the uploads at or below each directory. This scans all uploads once."""
+    sums = dict.fromkeys(directories, 0)
+    if not sums:
+        return sums
+    for upload in summarize_uploads(db, posixpath.commonpath(directories)):
+        for directory in sums.keys() & {upload.path, *paths.ancestors(upload.path)}:
+            sums[directory] += upload.size
+    return sums
 
 
 def load_last_activity_ms(db: sqlite3.Connection, upload_ids: Sequence[int]) -> dict[int, int]:

@@ -14,7 +14,7 @@ async def test_quotas_are_listed_page_by_page(api: ApiDriver, url: str) -> None:
             await api("PUT", f"quotas/{name}", {"bytes_max": 12})
     status, page = await api("GET", "quotas?limit=2")
     assert (status, [one["path"] for one in page["quotas"]]) == (200, ["/a", "/b"])
-    kept = {"kept_files": 0, "kept_bytes": 0, "counts_kept": True}
+    kept = {"kept_files": 0, "kept_bytes": 0, "counts_kept": True, "unfinished_bytes": 0}
     assert page["quotas"][0] == {"path": "/a", "files": 1, "bytes": 3, "files_max": None, "bytes_max": 12, **kept}
     status, page = await api("GET", f"quotas?limit=2&after={page['next']}")
     assert (status, [one["path"] for one in page["quotas"]], page["next"]) == (200, ["/ä <b>"], None)

@@ -39,8 +39,8 @@ async def stage(three: FakeCluster, name: str, path: str = "/q/f", write: WriteO
 
 
 async def use_up(three: FakeCluster, path: str = "/q/f") -> None:
-    await stage(three, "first", path)
-    await stage(three, "second", path)
+    await stage(three, "first", f"{path}1")
+    await stage(three, "second", f"{path}2")
 
 
 def held_bytes(three: FakeCluster) -> int:
@@ -70,6 +70,27 @@ async def test_every_way_of_uploading_is_rejected_until_an_abort(three: FakeClus
     await upload()
 
 
+@pytest.mark.parametrize("way", ["put", "stream", "tus"])
+async def test_interrupted_uploads_block_neither_their_retry_nor_another_file(three: FakeCluster, way: str) -> None:
+    for number in range(4):
+        await stage(three, f"interrupted{number}")
+    if way == "tus":
+        await three.leader.uploads.create("/q/f", UploadPlan(QUOTA, "text/plain", {}), "planned", WRITE)
+        await three.leader.uploads.append("planned", UploadBody(DATA, QUOTA), WRITE)
+    else:
+        await three.put("/q/f", DATA if way == "put" else pieces(DATA))
+    assert await three.read("n1", "/q/f") == DATA
+    await stage(three, "other", "/q/other")
+    assert held_bytes(three) == 5 * QUOTA, "none was aborted, because its client may only have paused"
+
+
+async def test_attempts_for_one_path_are_bounded(three: FakeCluster) -> None:
+    for number in range(5):
+        await stage(three, f"interrupted{number}")
+    with pytest.raises(errors.QuotaExceeded, match=f"hold {5 * QUOTA}.*`raftfs uploads abort --idle 1m /q`"):
+        await stage(three, "last")
+
+
 async def test_a_stream_stores_no_more_than_the_quota(three: FakeCluster) -> None:
     with pytest.raises(errors.QuotaExceeded, match="this upload has at least"):
         await three.put("/q/f", pieces(os.urandom(3 * QUOTA)))
@@ -77,15 +98,15 @@ async def test_a_stream_stores_no_more_than_the_quota(three: FakeCluster) -> Non
 
 
 async def test_concurrent_uploads_share_the_bound(three: FakeCluster) -> None:
-    results = await asyncio.gather(*(stage(three, f"u{n}") for n in range(6)), return_exceptions=True)
+    results = await asyncio.gather(*(stage(three, f"u{n}", f"/q/{n}") for n in range(6)), return_exceptions=True)
     assert sum(isinstance(one, errors.QuotaExceeded | errors.Overloaded) for one in results) == 4
     assert held_bytes(three) == 2 * QUOTA
 
 
 async def test_the_bound_survives_failovers(three: FakeCluster) -> None:
-    await stage(three, "first")
+    await stage(three, "first", "/q/1")
     three.log.set_leader("n2")
-    await stage(three, "second")
+    await stage(three, "second", "/q/2")
     three.log.set_leader("n1")
     with pytest.raises(errors.QuotaExceeded):
         await stage(three, "third")
@@ -110,8 +131,8 @@ async def test_concurrent_writers_replace_a_file_in_a_full_directory(three: Fake
 
 
 async def test_a_rejection_can_be_retried_while_other_uploads_run(three: FakeCluster) -> None:
-    await stage(three, "first")
-    async with three.leader.uploads.allowance.claim("/q/f", None, WRITE, QUOTA):
+    await stage(three, "first", "/q/1")
+    async with three.leader.uploads.allowance.claim("/q/2", None, WRITE, QUOTA):
         with pytest.raises(errors.Overloaded, match="running uploads fill the quota"):
             await stage(three, "second", write=WriteOptions(timeout_s=0.5))
     await stage(three, "second")

@@ -89,6 +89,7 @@ export async function quotaSection({path, type}) {
     text.textContent = `${formatFileCount(quota.files)}${of(quota.files_max === null ? null : formatCount(quota.files_max))}, `
       + `${formatBytes(quota.bytes)}${of(quota.bytes_max === null ? null : formatBytes(quota.bytes_max))}`;
     if (quota.kept_files) text.append(`, plus ${describeKept(quota)}`);
+    if (quota.unfinished_bytes) text.append(`, plus ${formatBytes(quota.unfinished_bytes)} of unfinished uploads`);
   }
   show(await getJson(quotaUrl(path)));
   const button = hasRole("admin", parent(path)) ? make("button", {onclick: () => askQuota(path, quota, show)}, "Quota") : null;

@@ -1,7 +1,10 @@
 """Bounds the unfinished uploads below each directory that has a quota on bytes (see docs/design/uploads.md).
 
-An upload may grow if it fits into the quota by itself, and so do all the others together. The directory's files are not
-subtracted, because only the commit shows which of them an upload replaces or deletes.
+An upload may grow if it fits into the quota by itself, and so do the uploads to other paths together. The directory's
+files are not subtracted, because only the commit shows which of them an upload replaces or deletes.
+
+Only one of the uploads to a path can end up as its file, so they count as the largest of them. The others are usually
+interrupted attempts. They cannot be told from paused ones, so they are never aborted, and have a wider bound instead.
 
 The leader decides this, because chunks reach the disks before the state machine sees their commands.
 """
@@ -9,14 +12,17 @@ The leader decides this, because chunks reach the disks before the state machine
 from __future__ import annotations
 
 import asyncio
+import shlex
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors, limits
 from raftfs.common import paths
 from raftfs.common.disk.cached_reads import when_cached
+from raftfs.common.protocol.upload_names import multipart_id_of_part
 from raftfs.server.service.authorization import has_role, require_upload_access
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.uploading.abandoned_uploads import AbandonedUploadReaper, find_obsolete_parts
@@ -30,6 +36,7 @@ from raftfs.server.state.files.standby import read_only_reason
 from raftfs.server.state.reads.housekeeping import has_quotas
 from raftfs.server.state.reads.standby import is_standby_read_only, read_standby_marker
 
+_ALL_ATTEMPTS_QUOTAS_MAX: Final = 4  # a file as large as the quota can be interrupted three times
 _TALLY_AGE_S_MAX: Final = 5.0  # a tally lacks the exempt uploads since its count, and those that had no quota
 _RECOUNT_S: Final = 0.1  # between the counts for uploads that are waiting
 _IDLE_WAIT_S: Final = 1.0  # for the commit or abort of other uploads that have all their data
@@ -48,8 +55,11 @@ class UploadClaim:
     is_waiting: bool = False
 
     @property
-    def key(self) -> str | UploadClaim:
+    def key(self) -> _Key:
         return self.name or self
+
+
+_Key: TypeAlias = str | UploadClaim
 
 
 class _Limit(NamedTuple):
@@ -66,17 +76,34 @@ class _Tally:
         self.counted_s = counted_s
         self.has_grown = False  # since its count
         self.obsolete_parts: list[int] = []
-        self._sizes: dict[str | UploadClaim, int] = {}
+        self._sizes = Counter[tuple[str, _Key]]()  # by path and upload
+        self._attempt_bytes = Counter[tuple[str, _Key]]()  # by path and ``_attempt_of``
+        self._largest_attempt_bytes = Counter[str]()  # by path
+        self._file_bytes = 0  # the sum of the largest attempts
         self._total_bytes = 0
 
-    def record(self, key: str | UploadClaim, size: int) -> None:
-        before = self._sizes.get(key, 0)
-        if size > before:
-            self._sizes[key] = size
-            self._total_bytes += size - before
+    def record(self, path: str, key: _Key, size: int) -> None:
+        growth = size - self._sizes[path, key]
+        if growth <= 0:
+            return
+        self._sizes[path, key] = size
+        self._total_bytes += growth
+        attempt = (path, _attempt_of(key))
+        self._attempt_bytes[attempt] += growth
+        excess = self._attempt_bytes[attempt] - self._largest_attempt_bytes[path]
+        if excess > 0:
+            self._largest_attempt_bytes[path] += excess
+            self._file_bytes += excess
+
+    def has_space(self, claim: UploadClaim, limit: _Limit) -> bool:
+        own_other_parts = self._attempt_bytes[claim.path, _attempt_of(claim.key)] - self._sizes[claim.path, claim.key]
+        other_files = self._file_bytes - self._largest_attempt_bytes[claim.path]
+        if max(own_other_parts, other_files) > limit.allowed_bytes:
+            return False
+        return self.bytes_of_others(claim) <= _ALL_ATTEMPTS_QUOTAS_MAX * limit.allowed_bytes
 
     def bytes_of_others(self, claim: UploadClaim) -> int:
-        return self._total_bytes - self._sizes.get(claim.key, 0)
+        return self._total_bytes - self._sizes[claim.path, claim.key]
 
 
 class QuotaAllowance:
@@ -185,12 +212,12 @@ class QuotaAllowance:
                 tally = self._tallies.get(limit.directory)
                 if tally is None or self._needs_recount(tally, claim, limit):
                     tally = await self._count(limit.directory)
-                if tally.bytes_of_others(claim) > limit.allowed_bytes:
+                if not tally.has_space(claim, limit):
                     return limit, tally
                 tallies.append(tally)
             claim.size = size
             for tally in tallies:
-                tally.record(claim.key, size)
+                tally.record(claim.path, claim.key, size)
                 tally.has_grown = True
         return None
 
@@ -198,13 +225,13 @@ class QuotaAllowance:
         age_s = asyncio.get_running_loop().time() - tally.counted_s
         if tally.term != self._consensus.term or age_s > _TALLY_AGE_S_MAX:
             return True
-        return tally.bytes_of_others(claim) > limit.allowed_bytes and (tally.has_grown or age_s >= _RECOUNT_S)
+        return not tally.has_space(claim, limit) and (tally.has_grown or age_s >= _RECOUNT_S)
 
     async def _count(self, directory: str) -> _Tally:
         tally = _Tally(self._consensus.term, asyncio.get_running_loop().time())
         # The claims come first, because a request may store its bytes and end while the state is being read.
         for claim in self._claims_below(directory):
-            tally.record(claim.key, claim.size)
+            tally.record(claim.path, claim.key, claim.size)
         await self._thread.call(lambda reader: _add_stored_uploads(reader, directory, tally))
         oldest_s = tally.counted_s - _TALLY_AGE_S_MAX
         self._tallies = {path: one for path, one in self._tallies.items() if one.counted_s >= oldest_s}
@@ -215,11 +242,18 @@ class QuotaAllowance:
         return [claim for claim in self._claims if paths.is_inside(claim.path, directory)]
 
 
+def _attempt_of(key: _Key) -> _Key:
+    """Return what the parts of a multipart upload have in common. Any other upload is an attempt by itself."""
+    if isinstance(key, str):
+        return multipart_id_of_part(key) or key
+    return key
+
+
 def _add_stored_uploads(reader: Reader, directory: str, tally: _Tally) -> None:
     uploads = reader.run_query(summarize_uploads, directory)
     for upload in uploads:
         if upload.name is not None:  # any other ends with its request, which has a claim if it brings new data
-            tally.record(upload.name, upload.size)
+            tally.record(upload.path, upload.name, upload.size)
     tally.obsolete_parts = find_obsolete_parts(uploads)
 
 
@@ -237,10 +271,12 @@ def _used_up_error(claim: UploadClaim, limit: _Limit, held_bytes: int) -> errors
             f"the quota of {limit.directory} is {limit.quota_bytes} bytes, and unfinished uploads there already hold "
             f"{held_bytes}"
         )
+        path = shlex.quote(limit.directory)
     else:
         problem = f"unfinished uploads exceed the quota on bytes of a parent directory of {claim.path}"
+        path = "DIRECTORY"
     advice = (
-        "Complete or abort them (`raftfs uploads list` and `raftfs uploads abort`, or AbortMultipartUpload in S3), or "
-        "ask an administrator to raise the quota"
+        f"Show them with `raftfs uploads list {path}`, and free abandoned ones with `raftfs uploads abort --idle 1m "
+        f"{path}` or AbortMultipartUpload in S3. Or ask an administrator to raise the quota"
     )
     return errors.QuotaExceeded(f"{problem}. {advice}", outcome="not_applied")
