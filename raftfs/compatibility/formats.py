@@ -86,4 +86,5 @@ class Since:
     LOCK_GAPS: Final = 9  # a locked version that became current again records when it was not
 
     ENDING_PUBLIC_ACCESS: Final = 10  # shares end with their bucket, and public flags with a move or deletion
+    PATHS_OF_REMOVED_TREES: Final = 10  # pruning finds more files to be outside of a held directory
     INDEPENDENT_SHARES: Final = 10  # a new policy, or a private write, does not concern the shares of other paths

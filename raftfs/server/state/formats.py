@@ -285,6 +285,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE meta ADD COLUMN names_end_flags_after INTEGER NOT NULL DEFAULT 0",
         # The path was a file when it was shared, so the share does not apply to a directory there.
         "ALTER TABLE share ADD COLUMN is_of_file INTEGER NOT NULL DEFAULT 0",
+        # Where the readers with a hold see the directory, or NULL if there are none or that is unknown.
+        "ALTER TABLE directory_gone ADD COLUMN path TEXT",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

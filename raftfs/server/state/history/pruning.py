@@ -28,7 +28,7 @@ from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_pru
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
 from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, prune_indexes
 from raftfs.server.state.queries.deleted_entries import prune_removals
-from raftfs.server.state.queries.protection import Deletion, EndedRow, Protections, read_window_s
+from raftfs.server.state.queries.protection import Deletion, EndedRow, LastName, Protections, read_window_s
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables import namespace
@@ -184,11 +184,13 @@ class _PruneStep:
 
     def prune_removed_subtrees(self) -> None:
         """Prune the entries that were left behind below deleted directories which have themselves been pruned."""
+        path_column = "path" if self._version >= Since.PATHS_OF_REMOVED_TREES else "NULL"
+        query = f"SELECT inode, rev_to, ended_ms, {path_column} FROM directory_gone ORDER BY inode LIMIT 1"
         while self._remaining_row_budget:
-            directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
+            directory = self._db.execute(query).fetchone()
             if directory is None:
                 return
-            parent, rev_to, ended_ms = directory
+            parent, rev_to, ended_ms, path = directory
             children = self._db.execute(
                 "SELECT name, inode, rev_from FROM dirent WHERE parent = ? ORDER BY name LIMIT ?",
                 (parent, self._remaining_row_budget),
@@ -201,7 +203,7 @@ class _PruneStep:
                 if self._by_age.keeps(EndedRow(rev_from, rev_to)):
                     row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
                     self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
-                self._retire_removed_inode(inode, rev_to, ended_ms)
+                self._retire_removed_inode(inode, rev_to, ended_ms, LastName(name, rev_from, path))
             self.rows_done += len(children) + 1
 
     def prune_by_age(self, cutoff_ms: int) -> None:
@@ -245,19 +247,20 @@ class _PruneStep:
             return
         # This name owns a deleted inode, which must be retired exactly once: a name that stays loses the mark.
         if past.gone:
-            self._retire_removed_inode(past.inode, past.rev_to, past.ended_ms)
+            self._retire_removed_inode(past.inode, past.rev_to, past.ended_ms, LastName(past.name, past.rev_from))
         row = (past.parent, past.name, past.rev_from)
         if not is_retained:
             self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", row)
         elif past.gone:
             self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
 
-    def _retire_removed_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
+    def _retire_removed_inode(self, inode: int, rev_to: int, ended_ms: int, name: LastName | None = None) -> None:
         """Delete the last version of a deleted inode, or move it to ``version_past`` if a snapshot includes it."""
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
+        row = EndedRow(last.rev_from, rev_to, last.content, inode, last_name=name)
         # The reference to the content either moves with the row or is released.
-        if self._by_age.keeps(EndedRow(last.rev_from, rev_to, last.content, inode)):
+        if self._by_age.keeps(row):
             self._db.execute(
                 "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*last, rev_to, ended_ms)
             )
@@ -265,7 +268,11 @@ class _PruneStep:
             self._contents.release(last.content)
         if last.is_directory:
             self._quotas.delete_usage_and_quota(inode)
-            self._db.execute("INSERT INTO directory_gone VALUES (?, ?, ?)", (inode, rev_to, ended_ms))
+            self._db.execute(
+                "INSERT INTO directory_gone (inode, rev_to, ended_ms) VALUES (?, ?, ?)", (inode, rev_to, ended_ms)
+            )
+            if self._version >= Since.PATHS_OF_REMOVED_TREES and (path := self._by_age.locate_for_holds(row)):
+                self._db.execute("UPDATE directory_gone SET path = ? WHERE inode = ?", (path, inode))
 
     def _drop_version(self, inode: int, rev_from: int, content: int | None) -> None:
         self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, rev_from))

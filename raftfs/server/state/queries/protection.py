@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import sqlite3
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -73,6 +73,14 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
 """The first data format in which each way of deleting respects each protection."""
 
 
+class LastName(NamedTuple):
+    """The name with which an inode was deleted, and its first revision. ``directory``: its parent's path, if known."""
+
+    name: str
+    rev_from: int
+    directory: str | None = None
+
+
 class EndedRow(NamedTuple):
     """A version or a name that was visible at the revisions [``rev_from``, ``rev_to``). The other fields are only for
     the version of a file. ``paths``: where it probably was, if the caller knows."""
@@ -82,6 +90,7 @@ class EndedRow(NamedTuple):
     content: int | None = None
     inode: int = 0
     paths: Sequence[str] = ()
+    last_name: LastName | None = None
 
 
 def read_window_s(db: sqlite3.Connection, rules: Rules, *, chunk_grace_s: float = math.inf) -> float:
@@ -146,11 +155,31 @@ class Protections:
             return True
         first, _ = holds[0]
         last, _ = holds[-1]
-        for path in row.paths or self._guesser.guess(row.inode, row.rev_from, row.rev_to):
+        for path in row.paths or self._guess_paths(row):
             is_outside = directories.isdisjoint(paths.ancestors(path))
             if is_outside and had_path_throughout(self._db, row.inode, path, first, last):
                 return False
         return True
+
+    def locate_for_holds(self, row: EndedRow) -> str | None:
+        """Return the path of a removed directory at the last hold before its end, so that its entries' paths are known
+        too. Those outlive the directory's versions, so the hold may be older than the row."""
+        holds = _in_range(self._holds, EndedRow(0, row.rev_to))
+        if not holds:
+            return None
+        revision, _ = holds[-1]
+        for path in self._guess_paths(row):
+            if had_path_throughout(self._db, row.inode, path, revision, revision):
+                return path
+        return None
+
+    def _guess_paths(self, row: EndedRow) -> Iterator[str]:
+        last_name = row.last_name if self._meta.format >= Since.PATHS_OF_REMOVED_TREES else None
+        if last_name is not None and last_name.directory is not None:
+            yield paths.join(last_name.directory, last_name.name)
+        yield from self._guesser.guess(row.inode, row.rev_from, row.rev_to)
+        if last_name is not None:
+            yield from self._guesser.guess_before_rename(row.rev_from, last_name.rev_from)
 
     def _has_retained_copy(self, row: EndedRow) -> bool:
         queries = [f"SELECT 1 FROM {table} WHERE content = ? LIMIT 1" for table in retaining_tables(self._db)]

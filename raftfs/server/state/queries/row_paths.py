@@ -57,6 +57,7 @@ class PathGuesser:
         self._db = db
         self._read_events: set[int] = set()
         self._by_revision = defaultdict[int, set[str]](set)  # of the version that a change describes
+        self._before_renames = defaultdict[int, set[str]](set)  # likewise
 
     def guess(self, inode: int, rev_from: int, rev_to: int) -> set[str]:
         """Return the paths at which a version was forgotten, written, replaced or deleted."""
@@ -64,6 +65,11 @@ class PathGuesser:
         self._read_event(rev_to)
         forgotten = self._db.execute("SELECT path FROM forgotten WHERE inode = ? AND revision = ?", (inode, rev_from))
         return {path for (path,) in forgotten} | self._by_revision[rev_from] | self._by_revision[rev_to]
+
+    def guess_before_rename(self, rev_from: int, named_at: int) -> set[str]:
+        """Return where a version was before it got a name at the revision ``named_at``, if that was a rename."""
+        self._read_event(named_at)
+        return self._before_renames[rev_from]
 
     def _read_event(self, revision: int) -> None:
         (last,) = self._db.execute("SELECT min(revision) FROM event WHERE revision >= ?", (revision,)).fetchone()
@@ -73,3 +79,5 @@ class PathGuesser:
         (changes,) = self._db.execute("SELECT changes FROM event WHERE revision = ?", (last,)).fetchone()
         for change in msgspec.msgpack.decode(changes, type=list[Change]):
             self._by_revision[change.revision].add(change.path)
+            if change.kind == "renamed" and change.source is not None:
+                self._before_renames[change.revision].add(change.source)

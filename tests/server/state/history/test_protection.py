@@ -165,6 +165,35 @@ def test_hold_keeps_a_file_that_is_moved_away(scene, deletion, held):
     assert scene.is_readable()
 
 
+PUBLISHING = {
+    "renamed": [c.Rename("/logs/d", "/logs/current")],
+    "copied": [c.Copy("/logs/d", "/logs/current")],
+    "moved in parts": [c.MakeDirectory("/logs/current"), c.Rename("/logs/d/sub", "/logs/current/sub")],
+}
+
+
+@pytest.mark.parametrize("way", PUBLISHING)
+@pytest.mark.parametrize("held", ["/web", "/logs/current/sub"])
+def test_removed_tree_is_kept_only_by_its_own_hold_wherever_it_was_written(scene, way, held):
+    driver = scene.driver
+    revision = must(driver, write("/logs/d/sub/f", b"data"), *PUBLISHING[way]).revision
+    must(driver, c.SetReadHolds(added=[c.ReadHold(held, revision)]), c.Remove("/logs/current", recursive=True))
+    scene.delete(Deletion.AGE)
+    if held == "/web":
+        with pytest.raises(Pruned):
+            driver.read("/logs/current/sub/f", revision)
+    else:
+        assert driver.read("/logs/current/sub/f", revision) == b"data"
+
+
+@pytest.mark.parametrize(("held", "destination"), [("/web", "/old"), ("/web", "/web/old"), ("/logs/d", "/old")])
+def test_tree_that_is_renamed_and_removed_during_a_hold_is_judged_by_its_former_path(scene, held, destination):
+    scene.hold(held)
+    must(scene.driver, c.Rename("/logs/d", destination), c.Remove(destination, recursive=True))
+    scene.delete(Deletion.AGE)
+    assert scene.is_readable() == (held == "/logs/d")
+
+
 @pytest.mark.parametrize("deletion", [Deletion.LIFECYCLE, Deletion.PERMANENT])
 def test_hold_keeps_a_version_that_only_a_history_policy_had(scene, deletion):
     must(scene.driver, c.SetHistoryPolicy("/logs", c.HistoryPolicy(None, None)))
