@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 from collections.abc import Hashable
-from typing import Protocol
+from typing import Literal, Protocol, TypeAlias
 
 from raftfs.common.wording import plural
 from raftfs.common.workers import current_worker
 from raftfs.common.workers.time_table import SharedTimeTable
 from raftfs.errors import TooManyRequests
 from raftfs.limits import ADDRESSES_COUNTED_MAX
+
+Allowance: TypeAlias = Literal["requests", "renewals", "holds"]
+"""Each is counted separately against a caller's limit, so that none can starve the others."""
 
 _TOLERANCE_S = 1e-9  # for rounding errors
 
@@ -76,13 +79,13 @@ class AddressRateLimiter:
         self._requests_per_s = requests_per_s
         self._limiter = RateLimiter(ADDRESSES_COUNTED_MAX, None if worker is None else worker.group.address_rates)
 
-    def count(self, address: str, *, is_renewal: bool = False) -> None:
-        """Count a request from ``address``. Renewals have an allowance of their own. Raises TooManyRequests."""
+    def count(self, address: str, allowance: Allowance = "requests") -> None:
+        """Count a request from ``address``. Raises TooManyRequests."""
         if self._requests_per_s:
             now_s = asyncio.get_running_loop().time()
             key = _rate_limit_key(address)
-            if is_renewal:
-                key += " renewals"
+            if allowance != "requests":
+                key += f" {allowance}"
             self._limiter.take(key, address, self._requests_per_s, now_s)
 
 

@@ -25,6 +25,7 @@ from raftfs.common.http.connection_shares import ConnectionShares
 from raftfs.common.http.error_disclosure import Disclosure
 from raftfs.common.http.interned_headers import InternedHeaders, MutableHeaders
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
+from raftfs.common.http.rate_limits import Allowance
 from raftfs.common.net.tls import common_name
 from raftfs.common.protocol.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.protocol.write_frames import FramedWrite
@@ -282,6 +283,19 @@ class Request(msgspec.Struct, eq=False):
     def is_renewal(self) -> bool:
         """True if the request keeps a lease or an upload from expiring."""
         return (self.route == "lease" and self.method == "PATCH") or (self.route == "upload" and self.is_head)
+
+    @property
+    def is_hold(self) -> bool:
+        """True if the request takes or renews a read hold in the way that the library does."""
+        return self.route == "files" and self.is_head and self.query_contains("hold=true")
+
+    @property
+    def allowance(self) -> Allowance:
+        if self.is_renewal:
+            return "renewals"
+        if self.is_hold:
+            return "holds"
+        return "requests"
 
     def hop_count(self) -> int:
         """Return the number of forwarders that the request has passed through. Raises InvalidRequest."""

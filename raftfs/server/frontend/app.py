@@ -59,7 +59,7 @@ class FrontendApp:
 
     async def respond(self, request: Request) -> Response:
         if request.required_access is not RequiredAccess.NOTHING:
-            self._rate_limiter.count(request.client.address, is_renewal=request.is_renewal)
+            self._rate_limiter.count(request.client.address, request.allowance)
             request.claim_connection_share(_credentials_of(request))
         if self._hosts is not None and not await self._hosts.is_request_allowed(request):
             request.client.unknown_host = request.headers["Host"].encode("ascii", "backslashreplace").decode()

@@ -20,7 +20,7 @@ import msgspec
 from raftfs import limits
 from raftfs.common import paths, permissions
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
-from raftfs.common.http.rate_limits import RateLimiter
+from raftfs.common.http.rate_limits import Allowance, RateLimiter
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
@@ -69,6 +69,7 @@ from raftfs.server.state.reads.access import (
     read_tokens,
 )
 from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.version_tables.read_holds import find_held_version
 
 T = TypeVar("T")
 _REVOKED: Final = "the token or certificate was revoked, or has expired"
@@ -252,6 +253,7 @@ class AccessControl:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._list_thread = list_thread
         self._rates = RateLimiter(limits.TOKENS_MAX)
+        self._holds = context.holds
         self.token_uses: dict[int, int] = {}  # token id → time of its last use; see ``TokenUseTracker``
         # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``; it is not filled
         # inside a read transaction, whose state may be older than that version
@@ -260,18 +262,27 @@ class AccessControl:
         self._tokens_version, self._cached_version = tokens_version, 0
 
     def acting_as(
-        self, caller: Caller, *, counted: bool = True, is_renewal: bool = False
+        self, caller: Caller, *, counted: bool = True, allowance: Allowance = "requests"
     ) -> AbstractContextManager[None]:
-        """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests).
-        Renewals have an allowance of their own, so that the caller's other requests cannot cost it a lease."""
+        """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
         self.note_use(caller)
         if counted and not caller.is_trusted:
-            self._count_request(caller, is_renewal=is_renewal)
+            self._count_request(caller, allowance)
         return CallerScope(caller)
 
-    def _count_request(self, caller: Caller, *, is_renewal: bool = False) -> None:
+    def _count_request(self, caller: Caller, allowance: Allowance) -> None:
         for name, per_s in caller.rate_limits():
-            self._rates.take((name, per_s, is_renewal), name, per_s, self._clock.monotonic())
+            self._rates.take((name, per_s, allowance), name, per_s, self._clock.monotonic())
+
+    def take_free_renewal(self, caller: Caller, hold: commands.ReadHold) -> bool:
+        """Return True if a request for a hold is exempt from the caller's rate limit, which would otherwise bound the
+        number of its open files. The hold must exist: here, or in the state if its node has failed."""
+        if not caller.has_role("get-versions", hold.path):
+            return False
+        is_recorded = False
+        with suppress(NotCached):
+            is_recorded = if_cached(self._reader.run_query, find_held_version, hold.path, hold.revision) is not None
+        return self._holds.take_free_renewal(caller.name, hold, is_recorded=is_recorded)
 
     def note_use(self, caller: Caller) -> None:
         if caller.token:

@@ -17,6 +17,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 import msgspec
 
 from raftfs import limits
+from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.history.hold_effects import Delay
 
@@ -24,6 +25,7 @@ HoldKind: TypeAlias = Literal["download", "listing", "open"]
 
 _PATH_BYTES_PER_UNIT: Final = 128  # bounds the memory, and the report to the leader
 _UNITS_OF_DIRECTORY: Final = 8  # each one is a snapshot, which every step of pruning reads
+_FREE_RENEWAL_INTERVAL_S: Final = limits.OPEN_FILE_RENEWAL_S / 2
 
 
 class Claim(NamedTuple):
@@ -63,6 +65,7 @@ class ReadHolds:
     def __init__(self) -> None:
         self._claims: dict[Claim, _Lifetime] = {}  # oldest first
         self._units = Counter[tuple[HoldKind, str | None]]()  # by token; None: of all tokens
+        self._free_renewals_s: dict[int, float] = {}  # the last one, by hash of token and hold, as paths can be long
         self.changes = 0  # how often a claim has begun or ended
         self.delaying: tuple[DelayingReader, ...] = ()  # see ``garbage_collection.hold_report``
 
@@ -89,6 +92,18 @@ class ReadHolds:
         if lifetime is None:
             return False
         lifetime.expires_s = _now_s() + duration_s
+        return True
+
+    def take_free_renewal(self, token: str, hold: ReadHold, *, is_recorded: bool) -> bool:
+        """Return True if a hold exists, but only about as often as its reader has to renew it."""
+        claims = [Claim(hold, is_directory, token, "open") for is_directory in (False, True)]
+        if not is_recorded and self._claims.keys().isdisjoint(claims):
+            return False
+        key = hash((token, hold))
+        now_s = _now_s()
+        if now_s - self._free_renewals_s.get(key, -math.inf) < _FREE_RENEWAL_INTERVAL_S:
+            return False
+        lru_put(self._free_renewals_s, key, now_s, limits.READ_HOLDS_MAX)
         return True
 
     def release(self, claim: Claim) -> None:

@@ -7,6 +7,7 @@ member or a configured frontend. The forwarder's certificate never authenticates
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Set
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
@@ -24,7 +25,7 @@ from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer
 from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.public_shares import PublicRead, Scope
-from raftfs.server.state.commands import Author
+from raftfs.server.state.commands import Author, ReadHold
 
 if TYPE_CHECKING:
     from raftfs.config import AuthConfig
@@ -33,6 +34,7 @@ _BEARER_PREFIX: Final = "bearer "
 _ROOT_AUTHOR: Final = Author("root", "root")
 _DOWNLOAD_ROUTES: Final = ("files", "archive")
 _PUBLIC_ROUTES: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
+_REVISION: Final = re.compile(r"[0-9]{1,18}")  # fits into an integer of SQLite
 _PROBE_SCOPES: Final = {"all": Scope.ACLS, "shares": Scope.ACL_SHARES}  # older gateways send "true"
 
 
@@ -116,7 +118,7 @@ class Authenticator:
             client.address = request.headers.get(header_names.CLIENT, client.address)
         # A member has already counted the requests that it forwards.
         if not members and not (trusted and _is_upload_poll(request)):
-            self._rate_limiter.count(client.address, is_renewal=request.is_renewal)
+            self._rate_limiter.count(client.address, request.allowance)
         return members, trusted
 
     async def _identify_caller(self, request: Request, header: str | None) -> Caller | None:
@@ -180,7 +182,8 @@ async def run_as_caller(
     """Run a handler with the caller's permissions and rate limit."""
     caller.assumed_digest = request.headers.get(GRANTS_DIGEST)
     # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
-    with access.acting_as(caller, counted=not _is_upload_poll(request), is_renewal=request.is_renewal):
+    is_free = _is_upload_poll(request) or _is_due_hold_renewal(access, caller, request)
+    with access.acting_as(caller, counted=not is_free, allowance=request.allowance):
         try:
             await _require_route_access(access, caller, request)
             response = await handler(request)
@@ -211,6 +214,15 @@ async def _require_route_access(access: AccessControl, caller: Caller, request: 
 
 def _is_upload_poll(request: Request) -> bool:
     return request.route == "upload" and request.has_flag("peek")
+
+
+def _is_due_hold_renewal(access: AccessControl, caller: Caller, request: Request) -> bool:
+    if not request.is_hold or not caller.rate_limits():
+        return False
+    revision = request.text_parameter("revision")
+    if not _REVISION.fullmatch(revision):
+        return False
+    return access.take_free_renewal(caller, ReadHold(request.path, int(revision)))
 
 
 def _record_for_audit(request: Request, caller: Caller) -> None:

@@ -88,3 +88,13 @@ async def test_one_token_cannot_take_all_holds():
     assert holds.renew(claims[-1]._replace(token="other"), 600)
     holds.release(claims[0])
     assert holds.renew(claims[-1], 600)
+
+
+async def test_requests_for_holds_are_rate_limited_apart_from_other_requests(cluster, root):
+    token = await root.admin.tokens.create("limited", ["reader:/web"], requests_per_s=1)
+    revision = await root.revision()
+    url = f"{cluster.url_of(cluster.leader())}/v1/files/web/places.db"
+    async with aiohttp.ClientSession(headers={"Authorization": f"Bearer {token}"}) as session, asyncio.timeout(60):
+        while (await session.head(f"{url}?revision={revision}&hold=true")).status != 429:
+            pass
+        assert (await session.head(url)).status == 200
