@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, TypeAlias
 
@@ -22,9 +22,10 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.garbage_collection.hold_tracker import HoldTracker, NodeProcess, Sighting
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ReadHold, SetReadHolds, SnapshotCreate, SnapshotDelete
-from raftfs.server.state.history.holding import find_entry_of_hold
+from raftfs.server.state.history.holding import find_entry_of_hold, is_readable_without_holds
 from raftfs.server.state.version_tables.read_holds import load_read_holds, snapshot_name_of
 
 _Statuses: TypeAlias = Mapping[str, NodeStatus | None]
@@ -38,8 +39,14 @@ _BATCH_NAMES: Final = limits.PRUNE_ROWS_MAX  # a command ends with the path that
 class _Report(msgspec.Struct, frozen=True, array_like=True):
     """The holds of one member."""
 
-    files: frozenset[ReadHold] = frozenset()
-    directories: frozenset[ReadHold] = frozenset()
+    files: Sequence[ReadHold] = ()
+    directories: Sequence[ReadHold] = ()
+    tokens: Sequence[str] = ()  # of each file, then of each directory; none from release 0.6.0
+
+    def sightings(self, process: NodeProcess) -> Iterator[Sighting]:
+        tokens = iter(self.tokens)
+        for hold in (*self.files, *self.directories):
+            yield Sighting(hold, next(tokens, None), process)
 
 
 class HoldPublisher:
@@ -50,10 +57,7 @@ class HoldPublisher:
         self._lock = asyncio.Lock()
         self._published: dict[str, tuple[float, int]] = {}  # see ``_count_changes``
         self._has_recorded_holds = False
-        self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
-        self._epoch: object = None  # changes with each election and restart
-        self._inherited: set[ReadHold] = set()  # the holds that were recorded when this epoch was first seen
-        self._inherited_until_s = -math.inf
+        self._tracker = HoldTracker()
         context.transport.set_handler(_REQUEST, self._on_request)
 
     def start_run(self) -> RecentHolds:
@@ -79,10 +83,12 @@ class HoldPublisher:
         if not (recorded or adds) or active_format < Since.READ_HOLDS:
             return
         has_paths = active_format >= Since.HOLDS_OF_PATHS
+        queried_s = self._context.clock.monotonic()
+        self._tracker.start_round(self._context.consensus.term, recorded, queried_s)
         statuses = await self._cluster.query_statuses()
         queries = [self._query(member, status, has_paths=has_paths) for member, status in statuses.items()]
         reports = dict(zip(statuses, await asyncio.gather(*queries), strict=True))
-        needed = self._find_needed(recorded, statuses, reports)
+        needed = await self._find_needed(statuses, reports, queried_s)
         added = needed - recorded if adds else set()
         self._has_recorded_holds = bool(recorded or added)
         if has_paths:
@@ -91,27 +97,37 @@ class HoldPublisher:
             await self._record_as_snapshots(added, recorded - needed)
         self._published = _count_changes({member: statuses[member] for member in reports if reports[member]})
 
-    def _find_needed(
-        self, recorded: set[ReadHold], statuses: _Statuses, reports: Mapping[str, _Report | None]
+    async def _find_needed(
+        self, statuses: _Statuses, reports: Mapping[str, _Report | None], queried_s: float
     ) -> set[ReadHold]:
-        unreachable = [member for member, report in reports.items() if report is None]
-        needed = self._find_inherited(recorded, statuses) & recorded
-        if self._is_any_outage_recent(unreachable, has_recorded=bool(recorded)):
-            needed |= recorded  # they may belong to that member
+        responding = set[NodeProcess]()
+        accepted = []
         directories = set[ReadHold]()
-        for report in filter(None, reports.values()):
-            needed |= report.files
-            directories |= report.directories
+        for member, report in reports.items():
+            status = statuses[member]
+            if report is None or status is None:
+                continue
+            process = NodeProcess(member, status.started_s)
+            responding.add(process)
+            directories.update(report.directories)
+            for sighting in report.sightings(process):
+                if self._tracker.is_owner(sighting) or await when_cached(self._is_in_time, sighting.hold):
+                    accepted.append(sighting)
+        needed = self._tracker.finish_round(accepted, responding, queried_s)
         if not self._is_cluster_full(statuses):
-            return needed | directories
+            return needed
         # A directory's hold can keep any amount of data, and must not prevent the cluster from freeing space.
         return {hold for hold in needed - directories if hold.path != paths.ROOT}
+
+    def _is_in_time(self, hold: ReadHold) -> bool:
+        reader = self._context.reader
+        return hold.revision <= reader.newest_revision() and reader.run_query(is_readable_without_holds, hold)
 
     async def _query(self, member: str, status: NodeStatus | None, *, has_paths: bool) -> _Report | None:
         if status is None:
             return None
         if not (has_paths and status.held_revisions):
-            return _Report(directories=frozenset(ReadHold(paths.ROOT, one) for one in status.held_revisions))
+            return _Report(directories=[ReadHold(paths.ROOT, one) for one in status.held_revisions])
         if member == self._cluster.node_id:
             return self._own_report()
         try:
@@ -125,9 +141,12 @@ class HoldPublisher:
 
     def _own_report(self) -> _Report:
         claims = self._context.holds.ages_s()
+        files = [claim for claim in claims if not claim.is_directory]
+        directories = [claim for claim in claims if claim.is_directory]
         return _Report(
-            files=frozenset(claim.hold for claim in claims if not claim.is_directory),
-            directories=frozenset(claim.hold for claim in claims if claim.is_directory),
+            files=[claim.hold for claim in files],
+            directories=[claim.hold for claim in directories],
+            tokens=[claim.token for claim in files + directories],
         )
 
     async def _record(self, added: set[ReadHold], released: set[ReadHold]) -> None:
@@ -149,24 +168,6 @@ class HoldPublisher:
                 await self._proposer.propose(SnapshotCreate(snapshot_name_of(hold), hold.revision, None))
         for hold in sorted(released):
             await self._proposer.propose(SnapshotDelete(snapshot_name_of(hold)))
-
-    def _is_any_outage_recent(self, unreachable: list[str], *, has_recorded: bool) -> bool:
-        now_s = self._context.clock.monotonic()
-        known = self._unreachable_since_s if has_recorded else {}  # without holds, the last round may be long ago
-        keys = [(self._context.consensus.term, member) for member in unreachable]
-        self._unreachable_since_s = {key: known.get(key, now_s) for key in keys}
-        return any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._unreachable_since_s.values())
-
-    def _find_inherited(self, recorded: set[ReadHold], statuses: _Statuses) -> set[ReadHold]:
-        """Return the holds that their clients may not have renewed yet, after an outage or a restart."""
-        now_s = self._context.clock.monotonic()
-        starts_s = {member: status.started_s for member, status in statuses.items() if status}
-        epoch = (self._context.consensus.term, starts_s)
-        if epoch != self._epoch:
-            self._epoch = epoch
-            self._inherited = set(recorded)
-            self._inherited_until_s = now_s + limits.HOLD_GRACE_S
-        return self._inherited if now_s < self._inherited_until_s else set()
 
     def _is_cluster_full(self, statuses: _Statuses) -> bool:
         """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import suppress
 
 from raftfs.errors import Pruned
 from raftfs.server.state.commands import Code, ReadHold, Result, SetReadHolds
@@ -14,7 +15,7 @@ from raftfs.server.state.rejections import check_path, check_range
 from raftfs.server.state.tables.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.version_tables.kept_versions import find_imported_version_at
-from raftfs.server.state.version_tables.read_holds import find_held_version, snapshot_name_of
+from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX, find_held_version, snapshot_name_of
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
 
 
@@ -32,6 +33,26 @@ def find_entry_of_hold(db: sqlite3.Connection, hold: ReadHold) -> VersionRow | N
     if found is not None and found.is_placeholder and not found.is_directory:
         return find_retained_version_at(db, hold.path, hold.revision)
     return found
+
+
+def is_readable_without_holds(db: sqlite3.Connection, hold: ReadHold) -> bool:
+    """Return True if the history, a snapshot or a retained copy has what a hold refers to. No command depends on it."""
+    if _is_revision_in_history(db, hold.revision):
+        with suppress(Pruned):
+            found = TreeView(db, effective_read_revision(db, hold.revision), placeholders=True).find(hold.path)
+            if found is not None and (found.is_directory or not found.is_placeholder):
+                return True
+    if find_imported_version_at(db, hold.path, hold.revision) is not None:
+        return True
+    return find_retained_version_at(db, hold.path, hold.revision) is not None
+
+
+def _is_revision_in_history(db: sqlite3.Connection, revision: int) -> bool:
+    query = (
+        "SELECT 1 FROM pruning WHERE oldest <= :revision"
+        " UNION ALL SELECT 1 FROM snapshot WHERE revision = :revision AND name NOT GLOB :holds LIMIT 1"
+    )
+    return db.execute(query, {"revision": revision, "holds": f"{READ_HOLD_PREFIX}*"}).fetchone() is not None
 
 
 class ReadHoldRecorder:

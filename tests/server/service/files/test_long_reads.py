@@ -132,6 +132,50 @@ async def test_new_leader_gives_clients_time_to_renew_their_holds(three: FakeClu
         await three.read("n2", "/f", then)
 
 
+@pytest.mark.parametrize("held", ["/d", "/d/f"])
+@pytest.mark.parametrize("is_in_time", [True, False])
+async def test_another_token_prolongs_a_hold_only_if_it_came_in_time(
+    three: FakeCluster, held: str, is_in_time: bool
+) -> None:
+    old, _ = await three.put("/d/f", b"old", parents=True)
+    first = Claim(ReadHold("/d", old.revision), True, "first", "listing")
+    second = Claim(ReadHold(held, old.revision), held == "/d", "second", "open")
+    holds = three.services["n2"].files.holds
+    holds.renew(first, 1000)
+    await three.leader.retention.holds.publish(will_prune=True)
+    if is_in_time:
+        holds.renew(second, 1000)
+    await three.put("/d/f", b"new")
+    await prune(three)
+    holds.renew(second, 1000)
+    await prune(three)
+    holds.release(first)
+    await prune(three)
+    assert three.leader.reader.run_query(load_read_holds) == ({second.hold} if is_in_time else set())
+
+
+async def test_file_that_a_slow_listing_opens_outlasts_the_listing(three: FakeCluster) -> None:
+    old, _ = await three.put("/d/f", b"old", parents=True)
+    holds = three.services["n2"].files.holds
+    with holds.holding(Claim(ReadHold("/d", old.revision), True, "app", "listing")):
+        await three.put("/d/f", b"new")
+        await prune(three)
+        holds.renew(Claim(ReadHold("/d/f", old.revision), False, "app", "open"), 1000)
+        await three.leader.collector.run_round()  # polls the members
+    await prune(three)
+    assert await three.read("n2", "/d/f", ReadOptions(revision=old.revision)) == b"old"
+
+
+async def test_outage_of_another_member_does_not_prolong_a_hold(three: FakeCluster) -> None:
+    old, _ = await three.put("/f", b"old")
+    with three.services["n2"].files.holds.holding(Claim(ReadHold("/f", old.revision), False, "", "download")):
+        await three.put("/f", b"new")
+        await prune(three)
+        three.network.down.add("n3")
+    await prune(three)
+    assert not three.leader.reader.run_query(load_read_holds)
+
+
 async def test_hold_of_an_open_file_is_recorded_before_pruning_is_due(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     three.services["n3"].files.hold_open_entry(old, old.revision)
