@@ -1,4 +1,4 @@
-"""A leader with a hard disk bounds the bulk commands in the log, so that other requests do not queue behind all of them."""
+"""A leader with a hard disk bounds the bulk commands in the log, so that other requests do not queue behind them."""
 
 from __future__ import annotations
 

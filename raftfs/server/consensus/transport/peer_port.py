@@ -46,7 +46,7 @@ log = logging.getLogger(__name__)
 Channel = Literal["raft", "bulk", "control"]
 _CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
 _CONTROL_REQUESTS: Final = frozenset(
-    {"status", "scrub", "cache", "locks.recalls", "chunk.progress", clone_detection.LIVENESS_REQUEST}
+    {"status", "scrub", "locks.recalls", "chunk.progress", clone_detection.LIVENESS_REQUEST}
 )  # small, and handled immediately
 _ORDERED_MESSAGES: Final = (m.Append, m.StateSnapshotRequired, m.TimeoutNow)  # all others overtake queued entries
 _QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # may be queued on a connection, however slow it is
