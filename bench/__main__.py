@@ -1,4 +1,4 @@
-"""Compare raftfs with MinIO, SeaweedFS, Garage, etcd and GlusterFS on this machine."""
+"""Compare raftfs with MinIO, SeaweedFS, Garage, etcd and GlusterFS on this machine, or with an earlier release."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ from bench.run import Run
 
 _REQUEST_SETS = ("s3", "library", "etcd", "disks")
 _CLIENT_SETS = ("s3_clients", "s3_clients_tls")
+_OTHER_SETS_WITH_ROUNDS = ("programs", "mount", "network", "growth", "recovery", "scale", "keys", "release")
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
     (
         "--rounds",
         int,
         3,
         "measurements of each workload",
-        (*_REQUEST_SETS, *_CLIENT_SETS, "programs", "mount", "network", "growth", "recovery", "scale", "keys"),
+        (*_REQUEST_SETS, *_CLIENT_SETS, *_OTHER_SETS_WITH_ROUNDS),
     ),
     (
         "--seconds",
@@ -80,16 +81,20 @@ def main() -> None:
         for position, name in enumerate(options.sets):
             share = sets.TIME_SHARES[name] / sum(sets.TIME_SHARES[later] for later in options.sets[position:])
             try:
-                _run_set(name, options, Path(scratch).resolve() / name, (deadline - time.monotonic()) * share)
+                result = _run_set(name, options, Path(scratch).resolve() / name, (deadline - time.monotonic()) * share)
             except Exception:
                 traceback.print_exc()
+                failed.append(name)
+                continue
+            if result.failures:
+                print("\n".join(result.failures), flush=True)
                 failed.append(name)
         print("Finished measuring; deleting the data.", flush=True)
     if failed:
         sys.exit(f"These sets failed: {', '.join(failed)}")
 
 
-def _run_set(name: str, options: argparse.Namespace, directory: Path, time_limit_s: float) -> None:
+def _run_set(name: str, options: argparse.Namespace, directory: Path, time_limit_s: float) -> results.Result:
     started = time.monotonic()
     directory.mkdir()
     result = results.Result(name, _command(name, options), machine.describe(directory))
@@ -98,6 +103,7 @@ def _run_set(name: str, options: argparse.Namespace, directory: Path, time_limit
     if options.save:
         results.save(result, options.save)
     print(f"\n{tables.render(result)}\n\n{name} took {time.monotonic() - started:.0f} s.\n", flush=True)
+    return result
 
 
 def _parse_arguments() -> argparse.Namespace:
@@ -106,11 +112,18 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("sets", nargs="*", metavar="SET", help=f"{known} (default: {' '.join(sets.DEFAULT)})")
     for flag, kind, default, description, _ in _OPTIONS:
         parser.add_argument(flag, type=kind, default=default, metavar="N", help=f"{description} (default: {default})")
-    parser.add_argument("--only", default="", metavar="REGEX", help="the rows of the set overload to measure")
+    parser.add_argument(
+        "--only", default="", metavar="REGEX", help="the rows of the sets overload and release to measure"
+    )
+    revision = "a release such as 0.6.0, or a commit"
+    parser.add_argument(
+        "--baseline", metavar="REV", help=f"for the set release: {revision} (default: the last release)"
+    )
+    parser.add_argument("--candidate", metavar="REV", help=f"for the set release: {revision} (default: this tree)")
     parser.add_argument("--dir", type=Path, help="a directory on the disk to measure (default: the temporary one)")
     parser.add_argument("--save", type=Path, metavar="DIR", help="save each set's results as DIR/SET.json")
     options = parser.parse_args()
-    for name in ("network", "disks"):
+    for name in ("network", "disks", "release"):
         if name in options.sets and not namespace.started_by_root():
             parser.error(f"the set {name} needs root")
     options.sets = list(dict.fromkeys(options.sets or sets.DEFAULT))
@@ -132,6 +145,10 @@ def _command(name: str, options: argparse.Namespace) -> str:
     for flag, _, default, _, affected_sets in _OPTIONS:
         if name in affected_sets and _value(options, flag) != default:
             words += [flag, str(_value(options, flag)).removesuffix(".0")]
+    if name == "release":
+        for flag in ("baseline", "candidate", "only"):
+            if value := getattr(options, flag):
+                words += [f"--{flag}", shlex.quote(value)]
     return f"make bench BENCH={shlex.quote(' '.join(words))}"
 
 

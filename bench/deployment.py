@@ -29,11 +29,9 @@ SETTINGS: Final = "the S3 gateways have the playbooks' defaults, without local r
 _MINIO_PORT: Final = 9000
 
 
-class RaftfsCluster:
-    """A node and an S3 gateway on each machine, with TLS and access control. They use three ports from ``port`` on.
-
-    The first machine's node leads. ``gateways`` are in the order of the machines.
-    """
+class Deployment:
+    """Configures a node and an S3 gateway for each machine, with TLS and access control. They use three ports from
+    ``port`` on."""
 
     def __init__(self, hosts: list[Host], directory: Path, *, port: int = 7400, local_reads: bool = False) -> None:
         self._hosts = hosts
@@ -42,31 +40,9 @@ class RaftfsCluster:
         self._s3_port = port + 2
         self._local_reads = local_reads
         self.urls = [f"https://{host.address}:{port}" for host in hosts]
-        self.gateways: list[Endpoint] = []
         self._ca = directory / "ca.crt"
         self._token_file = directory / "token"
         self.environment = {"RAFTFS_CA": str(self._ca), "RAFTFS_TOKEN": f"@{self._token_file}"}
-
-    @contextmanager
-    def running(self, policy: str = "readwrite") -> Iterator[None]:
-        """``policy`` is that of the gateways' key. Raises VerificationError if another node leads at the end, because
-        the figures would be mislabelled."""
-        certificates.make_ca(self._directory)
-        commands = []
-        for number, host in enumerate(self._hosts):
-            commands.append(host.command(*raftfs_command(), "node", "run", "--config", self._configure(number)))
-            commands.append(host.command(*raftfs_command(), *self._gateway_arguments(number)))
-        with processes.running(commands, self._directory, self.environment) as parents:
-            urls = [f"https://{host.address}:{self._s3_port}" for host in self._hosts]
-            for url in (*self.urls, *urls):
-                processes.wait_for(partial(servers.succeeds, f"{url}/readyz", self._ca), "raftfs")
-            processes.wait_for(self._transfer_leadership, "raftfs")
-            pids = [pid for parent in parents for pid in machine.with_children(parent)]
-            self.gateways = [Endpoint(url, pids, ca=self._ca, leader_pid=parents[0]) for url in urls]
-            processes.wait_for(partial(self._create_user, self.gateways[0], policy), "raftfs")
-            servers.with_bucket(self.gateways[0])
-            yield
-            verify(self._first_node_leads(), "the leader changed during the measurement")
 
     def _configure(self, number: int) -> Path:
         name = f"n{number}"
@@ -126,6 +102,33 @@ class RaftfsCluster:
             with self._client() as client:
                 client.admin.cluster.transfer("n0")
         return self._first_node_leads()
+
+
+class RaftfsCluster(Deployment):
+    """Runs this tree. The first machine's node leads. ``gateways`` are in the order of the machines."""
+
+    gateways: list[Endpoint]
+
+    @contextmanager
+    def running(self, policy: str = "readwrite") -> Iterator[None]:
+        """``policy`` is that of the gateways' key. Raises VerificationError if another node leads at the end, because
+        the figures would be mislabelled."""
+        certificates.make_ca(self._directory)
+        commands = []
+        for number, host in enumerate(self._hosts):
+            commands.append(host.command(*raftfs_command(), "node", "run", "--config", self._configure(number)))
+            commands.append(host.command(*raftfs_command(), *self._gateway_arguments(number)))
+        with processes.running(commands, self._directory, self.environment) as parents:
+            urls = [f"https://{host.address}:{self._s3_port}" for host in self._hosts]
+            for url in (*self.urls, *urls):
+                processes.wait_for(partial(servers.succeeds, f"{url}/readyz", self._ca), "raftfs")
+            processes.wait_for(self._transfer_leadership, "raftfs")
+            pids = [pid for parent in parents for pid in machine.with_children(parent)]
+            self.gateways = [Endpoint(url, pids, ca=self._ca, leader_pid=parents[0]) for url in urls]
+            processes.wait_for(partial(self._create_user, self.gateways[0], policy), "raftfs")
+            servers.with_bucket(self.gateways[0])
+            yield
+            verify(self._first_node_leads(), "the leader changed during the measurement")
 
     def _create_user(self, gateway: Endpoint, policy: str) -> bool:
         with self._client() as client:

@@ -88,6 +88,12 @@ def delayed_hosts(round_trip_ms: int) -> Iterator[list[Host]]:
         yield hosts
 
 
+def use_cubic(host: Host) -> None:
+    """Make a machine's connections use CUBIC, as Debian and Ubuntu do, whatever the default of this kernel is."""
+    for route in processes.output(host.command("ip", "-4", "route", "show")).splitlines():
+        processes.output(host.command("ip", "route", "change", *route.split(), "congctl", "cubic"))
+
+
 @contextmanager
 def _namespace() -> Iterator[int]:
     """Yield the ID of a process in a new network namespace. It exits when its input is closed."""

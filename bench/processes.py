@@ -78,7 +78,7 @@ def running(
             raise
 
 
-def wait_for(probe: Callable[[], T | None], what: str) -> T:
+def wait_for(probe: Callable[[], T | None], what: str, interval_s: float = 0.2) -> T:
     """Call ``probe`` until it returns a true value without raising OSError, and return that value."""
     deadline, last_error = time.monotonic() + _READY_TIMEOUT_S, None
     while time.monotonic() < deadline:
@@ -87,7 +87,7 @@ def wait_for(probe: Callable[[], T | None], what: str) -> T:
                 return found
         except OSError as error:
             last_error = error
-        time.sleep(0.2)
+        time.sleep(interval_s)
     raise TimeoutError(f"{what} was not ready after {_READY_TIMEOUT_S:g} s") from last_error
 
 

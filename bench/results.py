@@ -67,7 +67,8 @@ class Row(msgspec.Struct, omit_defaults=True):
 
 
 class Result(msgspec.Struct):
-    """One set. ``peers`` are the columns that raftfs is compared with; ``versions`` are those of other programs."""
+    """One set. ``peers`` are the columns that raftfs is compared with; ``versions`` are those of other programs.
+    ``failures`` make the benchmark fail after it has reported the results."""
 
     name: str
     command: str
@@ -78,6 +79,7 @@ class Result(msgspec.Struct):
     retries: dict[str, int] = {}
     rows: dict[str, Row] = {}
     note: str = ""
+    failures: list[str] = []
 
     @property
     def columns(self) -> list[str]:

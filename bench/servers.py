@@ -6,6 +6,7 @@ import json
 import secrets
 import shutil
 import ssl
+import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -245,8 +246,12 @@ def succeeds(request: urllib.request.Request | str, ca: Path | None = None) -> b
     if ca is not None:
         https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca))
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
-    with opener.open(request, timeout=30):
-        return True
+    try:
+        with opener.open(request, timeout=30):
+            return True
+    except urllib.error.HTTPError as error:
+        error.close()  # it holds the connection
+        raise
 
 
 @contextmanager

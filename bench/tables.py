@@ -10,7 +10,7 @@ from bench.results import RAFTFS, Machine, Result, Row
 
 def render(result: Result) -> str:
     """Return a table of the main values, a table of latency and CPU time if they were measured, and the command."""
-    parts = [_values_table(result)]
+    parts = [_values_table(result)] if result.rows else []
     if any(row.median(column, "cpu_ms") is not None for row in result.rows.values() for column in row.samples):
         parts += _costs_table(result)
     if result.retries:

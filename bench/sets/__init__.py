@@ -19,6 +19,7 @@ TIME_SHARES: Final = {
     "overload": 100,
     "keys": 10,
     "disks": 40,
+    "release": 50,
     "s3_clients": 22,
     "s3_clients_tls": 24,
 }
