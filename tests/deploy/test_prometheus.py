@@ -165,6 +165,7 @@ HEALTHY = {
     'raftfs_disk_full{instance="w"}': "0",
     'raftfs_disk_free_bytes{instance="w"}': "6e9",
     'raftfs_disk_size_bytes{instance="w"}': "1e11",
+    'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+98x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="2.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="+Inf"}': "0+100x150",
@@ -295,3 +296,25 @@ def test_each_alert_fires_on_its_condition_and_none_on_a_healthy_cluster(tmp_pat
     cases = {"healthy": HEALTHY, **{alert: HEALTHY | series for alert, series in UNHEALTHY.items()}}
     expected = {"healthy": set[str](), **{alert: {alert} | ALSO_FIRING.get(alert, set()) for alert in UNHEALTHY}}
     assert firing_alerts(tmp_path, cases) == expected
+
+
+def fsync_series(*percents: int) -> dict[str, str]:
+    """Return a histogram with the given shares of fsyncs that take at most 0.05, 0.1, 0.25, 0.5 and 2.5 s."""
+    buckets = zip(("0.05", "0.1", "0.25", "0.5", "2.5", "+Inf"), (*percents, 100), strict=True)
+    return {f'raftfs_fsync_seconds_bucket{{instance="1",le="{bound}"}}': f"0+{share}x150" for bound, share in buckets}
+
+
+@pytest.mark.cluster
+def test_fsync_alert_tells_a_busy_hard_disk_from_a_failing_disk(tmp_path: Path) -> None:
+    cases = {
+        "busy_hard_disk": HEALTHY | fsync_series(75, 95, 99, 100, 100),
+        "saturated_hard_disk": HEALTHY | fsync_series(10, 30, 90, 100, 100),
+        "ssd_at_400_ms": HEALTHY | fsync_series(0, 0, 0, 100, 100),
+        "ssd_that_stalls": HEALTHY | fsync_series(95, 95, 95, 95, 100),
+    }
+    assert firing_alerts(tmp_path, cases) == {
+        "busy_hard_disk": set(),
+        "saturated_hard_disk": set(),
+        "ssd_at_400_ms": {"RaftfsFsyncSlow"},
+        "ssd_that_stalls": {"RaftfsFsyncSlow"},
+    }

@@ -338,14 +338,17 @@ groups:
             small files fill the rest of it.
 
       - alert: RaftfsFsyncSlow
-        expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.5
+        # A busy hard disk has a slow tail, but a low median: a node queues at most about 0.15 s of writes on it.
+        expr: >-
+          histogram_quantile(0.5, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.25
+          or histogram_quantile(0.99, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The p99 fsync latency on node {{ $labels.instance }} is {{ $value }} s
+          summary: The fsync latency on node {{ $labels.instance }} reaches {{ $value }} s
           description: >-
-            Every write waits for an fsync on a majority of the members. Check the health of the disk and whether other
-            processes are using it.
+            The median is above 0.25 s, or p99 is above 0.5 s. Every write waits for an fsync on a majority of the
+            members. Check the health of the disk and whether other processes are using it.
 
       - alert: RaftfsCertificateExpires
         expr: >-
