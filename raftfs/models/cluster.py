@@ -178,8 +178,8 @@ class MoveMemberRequest(_Request):
 
 
 class TransferRequest(_Request):
-    """The body of ``POST /v1/cluster/leader``. ``to`` is the ID of the new leader; null selects the member with the
-    most up-to-date Raft log.
+    """The body of ``POST /v1/cluster/leader``. ``to`` is the ID of the new leader; null selects the member that is
+    best suited to lead.
     """
 
     to: str | None = None

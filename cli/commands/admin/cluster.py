@@ -221,7 +221,7 @@ def remove(
 @connection.with_client_options
 def transfer(
     to: Annotated[
-        str | None, typer.Argument(metavar="ID", help="ID of the new leader. Default: the most up-to-date follower.")
+        str | None, typer.Argument(metavar="ID", help="ID of the new leader. Default: the best-suited follower.")
     ] = None,
 ) -> None:
     """Transfer leadership to another member. No writes are lost."""

@@ -259,6 +259,7 @@ class FakeConsensus:
         self.retained_index: int | None = None
         self.rejoin_reason: str | None = None
         self.log_latency = WriteLatency()
+        self._successor_ranks: Mapping[str, int] = {}
         self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
     async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> Result:
@@ -323,8 +324,12 @@ class FakeConsensus:
 
     async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool:
         others = [name for name in self._log.network.members if name != self._me]
+        others.sort(key=lambda name: self._successor_ranks.get(name, 0))
         self._log.set_leader(to or (others[0] if others else self._me))
         return self._log.leader != self._me
+
+    def set_successor_ranks(self, ranks: Mapping[str, int]) -> None:
+        self._successor_ranks = ranks
 
     def set_storage_fault(self, has_fault: bool) -> None:
         """Do nothing: there are no elections."""

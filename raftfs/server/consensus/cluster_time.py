@@ -121,16 +121,6 @@ class ClusterClock:
         """Return how far this node's wall clock is ahead of the cluster time; negative if it is behind."""
         return self._wall_ms() - self.time_ms()
 
-    def peers_with_accurate_clock(self) -> set[str]:
-        """Return the other voters whose wall clock is known and within ``CLOCK_WRONG_MS`` of the cluster time."""
-        time_ms = self.time_ms() - self._clock() * 1000
-        return {
-            peer for peer in self._state.peers - self._peers_without_clock if self._has_accurate_clock(peer, time_ms)
-        }
-
-    def _has_accurate_clock(self, peer: str, time_ms: float) -> bool:
-        return abs(self._peer_offsets_ms.get(peer, math.inf) - time_ms) <= CLOCK_WRONG_MS
-
     @property
     def is_safe_for_expiry(self) -> bool:
         """Whether the cluster time may be used to delete data by age. False for a while after a clock step: clocks that

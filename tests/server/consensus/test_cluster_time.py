@@ -51,7 +51,6 @@ def test_wrong_leader_clock_does_not_move_the_cluster_time(others: str, wrong_ms
     leader.receive_clocks(**dict.fromkeys(others, 0))
     assert leader.error_ms == 0
     assert leader.clocks.local_clock_ahead_ms() == wrong_ms
-    assert leader.clocks.peers_with_accurate_clock() == set(others)
 
 
 @pytest.mark.parametrize("wrong_ms", [60 * DAY_MS, -60 * DAY_MS])
@@ -59,7 +58,6 @@ def test_wrong_follower_clock_does_not_move_the_cluster_time(wrong_ms: int) -> N
     leader = FakeMember("bc")
     leader.receive_clocks(b=wrong_ms, c=0)
     assert leader.error_ms == 0
-    assert leader.clocks.peers_with_accurate_clock() == {"c"}
 
 
 @pytest.mark.parametrize("wrong_ms", [60 * DAY_MS, -60 * DAY_MS])

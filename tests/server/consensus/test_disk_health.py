@@ -23,6 +23,18 @@ def stall_timeout_s(cluster: GuardedCluster) -> float:
     return DISK_HANG_TIMEOUTS_MAX * cluster.times.election_timeout_ms_max / 1000
 
 
+@pytest.mark.parametrize("best", ["b", "c"])
+def test_leader_with_a_stalled_disk_prefers_the_best_rank(guarded: GuardedFactory, best: str) -> None:
+    cluster = guarded()
+    cluster.elect("a")
+    cluster.run(0.2, STEP_S)
+    cluster.nodes["a"].raft.successor_ranks = {"b": 1, "c": 1} | {best: 0}
+    stall_disks(cluster, "a")
+    cluster.put("a", "waits for a's disk")
+    cluster.run(stall_timeout_s(cluster) + 0.2, STEP_S)
+    assert set(leaders(cluster)) - {"a"} == {best}
+
+
 def test_leader_with_a_stalled_disk_transfers_leadership_and_loses_nothing(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")

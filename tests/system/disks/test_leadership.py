@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
 from raftfs.fault_injection.slow_disk import DiskModel
 from tests.support.slow_disks import run_cluster_on_slow_disks
 
 pytestmark = pytest.mark.deep
 
 
-def test_leadership_leaves_a_slow_disk_once(tmp_path: Path) -> None:
+def test_leadership_leaves_a_slow_disk_once_and_stays_if_an_operator_moves_it_back(tmp_path: Path) -> None:
     with run_cluster_on_slow_disks(tmp_path) as (cluster, disks), cluster.client() as fs:
         fs.write("/file", b"")
         before = fs.admin.cluster.status()
@@ -29,6 +30,12 @@ def test_leadership_leaves_a_slow_disk_once(tmp_path: Path) -> None:
         after = fs.admin.cluster.status()
         assert after.leader.id != slow
         assert after.term == before.term + 1
+
+        fs.admin.cluster.transfer(slow)
+        writing_until_s = time.monotonic() + 1.5 * limits.SLOW_LEADER_EVIDENCE_S
+        while time.monotonic() < writing_until_s:
+            fs.write("/file", bytes(100_000))
+        assert fs.admin.cluster.status().leader.id == slow
 
 
 def test_leader_survives_a_pause_of_its_disk_but_not_a_hang(tmp_path: Path) -> None:

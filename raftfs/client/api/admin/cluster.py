@@ -127,7 +127,7 @@ class Cluster(Namespace[C]):
 
     @call(was="cluster_transfer")
     async def transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
-        """Transfer leadership to the member ``to``, by default to the one with the most up-to-date Raft log. Raises
+        """Transfer leadership to the member ``to``, by default to the one that is best suited to lead. Raises
         NotFound, Conflict if no other member can become leader, Unavailable."""
         request = json_request("POST", "/v1/cluster/leader", build_model(TransferRequest, to=to), timeout)
         await self._send(request)

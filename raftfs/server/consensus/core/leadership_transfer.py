@@ -15,7 +15,8 @@ from raftfs.server.consensus.raft_state import RaftContext
 class LeadershipTransfer:
     """One leadership transfer. Each attempt on a voter pauses proposals for at most the minimum election timeout.
     ``successors(index)`` returns the voters whose log is durable up to ``index``, best first. ``notify`` tells a voter
-    to start an election immediately. ``to`` is the desired leader, or None for the best successor."""
+    to start an election immediately. ``to`` is the desired leader, or None for any voter. Those with the lowest
+    ``rank`` then have one election timeout to catch up, in which proposals continue."""
 
     def __init__(
         self,
@@ -23,10 +24,13 @@ class LeadershipTransfer:
         successors: Callable[[int], list[str]],
         notify: Callable[[str], None],
         to: str | None,
+        rank: Callable[[str], float] = lambda voter: 0,
     ) -> None:
         self._state, self._clock, self._successors = context.state, context.clock, successors
         self._notify_successor, self._target = notify, to
         self._attempt_timeout_s = context.times.election_timeout_ms_min / 1000
+        self._rank = rank
+        self._any_rank_from_s = self._clock() + self._attempt_timeout_s
         self._paused_until_s = self._next_attempt_s = float("-inf")
         self._tried_voters: set[str] = set()
         self._has_notified = False  # whether a successor was notified in the current attempt
@@ -63,4 +67,7 @@ class LeadershipTransfer:
     def _choose_successor(self, index: int) -> str | None:
         """Return the best successor that has the log up to ``index``, preferring voters not tried before."""
         candidates = [name for name in self._successors(index) if self._target in (None, name)]
+        if self._target is None and self._clock() < self._any_rank_from_s:
+            best = min(map(self._rank, self._state.peers), default=0)
+            candidates = [name for name in candidates if self._rank(name) == best]
         return min(candidates, key=self._tried_voters.__contains__, default=None)

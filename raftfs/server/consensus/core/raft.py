@@ -16,7 +16,7 @@ checks and corrects every message to and from it. The rules enforced here, numbe
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from random import Random
 from typing import Any, Final
 
@@ -156,6 +156,7 @@ class Raft:
         )
         self.reads = reads(context._replace(emit=self._emit_read_index_message))
         self.disk = DiskHealth(context, journal)
+        self.successor_ranks: Mapping[str, int] = {}  # set by the service; the lowest is the best leader
         self._last_transfer_s = float("-inf")  # when this leader last started a transfer because of its disk
         self._apply_configuration()
         self.reload_configuration_from_log()
@@ -438,13 +439,22 @@ class Raft:
             self._replicate_all()  # in case this vote won the election
 
     def successors(self, index: int) -> list[str]:
-        """As leader, return the voters whose logs are durable up to ``index``, longest log first. Ties go to the member
-        that was heard from most recently, because the others may be frozen."""
+        """As leader, return the voters whose logs are durable up to ``index``, longest log first, as it wins elections.
+        Ties go to the best rank, then to the member that was heard from most recently: the others may be frozen."""
         candidates = [peer for peer in sorted(self.state.peers) if self.match_index_for_quorum(peer) >= index]
         heard_s = self.elections.last_heard_s
-        return sorted(
-            candidates, key=lambda peer: (self.match_index_for_quorum(peer), heard_s.get(peer, 0.0)), reverse=True
-        )
+
+        def merit(peer: str) -> tuple[int, float, float]:
+            return self.match_index_for_quorum(peer), -self.successor_rank(peer), heard_s.get(peer, 0.0)
+
+        return sorted(candidates, key=merit, reverse=True)
+
+    def successor_rank(self, peer: str) -> float:
+        """Return the rank of ``peer``, or infinity if it is disconnected or silent, which its rank may not show yet."""
+        silent_s = self._clock() - self.elections.last_heard_s.get(peer, float("-inf"))
+        if not self.match_index_for_quorum(peer) or silent_s > self.context.contact_timeout_s:
+            return float("inf")
+        return self.successor_ranks.get(peer, 0)
 
     def send_timeout_now(self, to: str) -> None:
         """As leader, tell the voter ``to`` to start an election immediately."""

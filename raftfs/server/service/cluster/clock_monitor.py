@@ -11,6 +11,7 @@ from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
 from raftfs.server.data_directory import made_ms
 from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.cluster.successors import Handicap, Succession
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer, StateTimeAnchor
 from raftfs.server.state.clock import find_nearest_change_times
@@ -21,7 +22,10 @@ log = logging.getLogger(__name__)
 
 
 class ClockMonitor:
-    def __init__(self, context: ServiceContext, cluster: ClusterView, proposer: Proposer) -> None:
+    def __init__(
+        self, context: ServiceContext, cluster: ClusterView, proposer: Proposer, succession: Succession
+    ) -> None:
+        self._succession = succession
         self._consensus, self._cluster, self._clock = context.consensus, cluster, context.clock
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
         self._data_dir = context.config.data_dir
@@ -68,16 +72,8 @@ class ClockMonitor:
                 self._next_transfer_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
     async def _choose_next_leader(self) -> str | None:
-        """Return the voter with the newest log among those with a correct clock, free space and intact data, if any."""
-        if not (correct := self._consensus.clocks.peers_with_accurate_clock()):
-            return None
-        statuses, peers = await self._cluster.query_statuses(), self._consensus.status().peers
-        eligible = {
-            name: peers[name].match_index or 0
-            for name in sorted(correct & peers.keys())
-            if (status := statuses.get(name)) is not None and status.can_store_data
-        }
-        return max(eligible, key=lambda name: eligible[name], default=None)
+        await self._cluster.query_peer_statuses()
+        return next(iter(self._succession.choose(worst=Handicap.PARTITIONED)), None)
 
     async def _correct_state_time_if_ahead(self) -> None:
         """If the time in the state is ahead of the cluster time, keep it advancing so that leases expire, and set it

@@ -28,6 +28,7 @@ from raftfs.common.disk.cached_reads import NotCached, if_cached
 from raftfs.common.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Overloaded, RaftfsError, StorageFull, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.cluster.successors import Handicap, Succession
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement import witness
 from raftfs.server.state import commands
@@ -91,7 +92,8 @@ def _inline_bytes(command: Command) -> int:
 
 
 class FullDiskPolicy:
-    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
+    def __init__(self, context: ServiceContext, cluster: ClusterView, succession: Succession) -> None:
+        self._succession = succession
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._context = context
         self._workers, self._clock = context.workers, context.clock
@@ -272,7 +274,7 @@ class FullDiskPolicy:
         )
         too_full = self._members_too_full_to_lead(self._reader.placement())
         if self._cluster.node_id in too_full and self._clock.monotonic() >= self._next_transfer_s:
-            await self._transfer_leadership_if_possible(statuses, too_full)
+            await self._transfer_leadership_if_possible(too_full)
 
     async def _poll_peer_disks(self) -> dict[str, NodeStatus | None]:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
@@ -338,23 +340,11 @@ class FullDiskPolicy:
         else:
             self._pause_at_bytes = accepted_bytes + max(2 * interval, min(spare, default=0) / _COPIES_PER_MEMBER)
 
-    async def _transfer_leadership_if_possible(
-        self, statuses: dict[str, NodeStatus | None], too_full: Set[str]
-    ) -> None:
-        voters, peers = self._consensus.configuration.voters, self._consensus.status().peers
-        eligible = {
-            name: peers[name].match_index or 0
-            for name, status in statuses.items()
-            if name in voters
-            and name in peers
-            and status is not None
-            and name not in too_full
-            and status.rejoining is None
-            and status.storage_fault is None
-        }
-        if not eligible:
+    async def _transfer_leadership_if_possible(self, too_full: Set[str]) -> None:
+        successors = self._succession.choose(worst=Handicap.FULL_DISK)
+        best = next((name for name in successors if name not in too_full), None)
+        if best is None:
             return
-        best = max(eligible, key=lambda name: eligible[name])
         log.warning("the disk is full: transferring the leadership to %s", best)
         if not await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
             self._next_transfer_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S

@@ -28,8 +28,9 @@ from raftfs.config import MemberConfig
 from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.removal_scrub import RemovalScrub, RequestReport
+from raftfs.server.service.cluster.slow_leader import SlowLeaderMonitor
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
-from raftfs.server.service.cluster.witness_role import fit_data_nodes
+from raftfs.server.service.cluster.successors import Succession
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.last_replica_check import Condition, Departure, LastReplicaCheck
 from raftfs.server.service.placement.slot_coverage import count_replicas_per_slot, has_assigned_chunks
@@ -69,7 +70,11 @@ class MembershipManager:
         proposer: Proposer,
         last_copies: LastReplicaCheck,
         request_scrub_report: RequestReport,
+        succession: Succession,
+        slow_leader: SlowLeaderMonitor,
     ) -> None:
+        self._succession = succession
+        self._slow_leader = slow_leader
         self._consensus, self._cluster, self._proposer = context.consensus, cluster, proposer
         self._reader, self._last_copies = context.reader, last_copies
         self._transport = context.transport
@@ -128,7 +133,7 @@ class MembershipManager:
             await self._await_latest_placement_table(deadline_s)
             _require_drained(name, self._reader.placement())
         if name == self._cluster.node_id:
-            await self._consensus.transfer_leadership(timeout_s=_remaining_s(deadline_s))
+            await self._succession.hand_over(timeout_s=_remaining_s(deadline_s))
             self._proposer.require_leader()
             detail = "cannot remove the leader: no other member can take over the leadership"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
@@ -232,10 +237,10 @@ class MembershipManager:
                 )
 
     async def transfer_leadership(self, to: str | None = None, *, timeout_s: float | None = None) -> None:
-        """Make ``to``, or else the voter with the newest log, the leader; the witness is the last choice. Raise
-        NotFound, Conflict or Unavailable."""
+        """Make ``to``, or else the best successor, the leader. Raise NotFound, Conflict or Unavailable."""
         self._proposer.require_leader()
         if to == self._cluster.node_id:
+            await self._slow_leader.announce_choice(to)
             return
         if to is not None and not self._get_member(to).voter:
             raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
@@ -243,24 +248,21 @@ class MembershipManager:
             raise Conflict(f"{to} cannot become the leader: {fault}", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
             raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
-        to = to or await self.preferred_successor()
-        if not await self._consensus.transfer_leadership(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
+        timeout_s = self._proposer.timeout_s(timeout_s)
+        if to is None:
+            has_moved = await self._succession.hand_over(timeout_s=timeout_s)
+        else:
+            has_moved = await self._consensus.transfer_leadership(timeout_s=timeout_s, to=to)
+        if not has_moved:
             detail = f"the leadership transfer to {to or 'another member'} timed out"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
+        if to is not None:
+            await self._slow_leader.announce_choice(to)
 
     async def _storage_fault_of(self, name: str) -> str | None:
         if self._cluster.peer_storage_faults.get(name):
             await self._cluster.query_peer_statuses()  # it may just have recovered
         return self._cluster.peer_storage_faults.get(name)
-
-    async def preferred_successor(self) -> str | None:
-        """Return a data node that is fit to lead if the cluster has a witness, or a member with a storage fault. None
-        leaves the choice to Raft."""
-        table = self._reader.placement()
-        others = self._consensus.configuration.voters - {self._cluster.node_id}
-        if not table.witness and not any(map(self._cluster.peer_storage_faults.get, others)):
-            return None
-        return next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)
 
     async def run_round(self) -> None:
         """On the leader, promote a learner that has caught up with the log, the state and its chunks."""

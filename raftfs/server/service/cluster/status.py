@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Literal
@@ -41,6 +42,7 @@ _REMOVED: Final = (
     "this node was removed from the cluster. Stop it; to join again, start it with an empty data directory and run "
     "`raftfs cluster add`"
 )
+_ROUND_TRIP_SAMPLES: Final = 10
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -159,6 +161,9 @@ class ClusterView:
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
         self.peer_storage_faults: dict[str, str | None] = {}
         """Each peer's last report. A node on a frozen file system may stop responding."""
+        self.on_peer_statuses: Callable[[Mapping[str, NodeStatus | None], int], None] = lambda statuses, commit: None
+        """Called with the result of each poll, and this node's commit index at its start."""
+        self._response_times_s = defaultdict[str, deque[float]](lambda: deque(maxlen=_ROUND_TRIP_SAMPLES))
         context.transport.set_handler("status", self._on_status_request)
 
     @property
@@ -279,7 +284,14 @@ class ClusterView:
     async def query_peer_statuses(self) -> dict[str, NodeStatus | None]:
         """Like ``query_statuses``, but without this member, so that it works even if the local database is corrupt."""
         others = [member.id for member in self._members if member.id != self.node_id]
-        return dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
+        commit_index = self._consensus.commit_index
+        statuses = dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
+        self.on_peer_statuses(statuses, commit_index)
+        return statuses
+
+    def round_trip_s(self, peer: str) -> float:
+        """Return the shortest recent response time of a peer that has reported its status. Longer ones show load."""
+        return min(self._response_times_s[peer])
 
     def _build_member_model(
         self, member: MemberRecord, status: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]
@@ -372,11 +384,13 @@ class ClusterView:
 
     async def _query_status(self, peer: str) -> NodeStatus | None:
         own_fault = (self.storage_fault or "").encode(errors="replace")
+        started_s = self._clock.monotonic()
         try:
             response = await self._transport.request(peer, "status", own_fault, timeout_s=limits.STATUS_S_MAX)
             status = _decoder.decode(response)
         except (RaftfsError, *UNDECODABLE):
             return None
+        self._response_times_s[peer].append(self._clock.monotonic() - started_s)
         self.peer_storage_faults[peer] = status.storage_fault
         return status
 
@@ -386,8 +400,7 @@ class ClusterView:
 
     @property
     def serves_downloads(self) -> bool:
-        """Whether gateways on this machine should prefer this node to the leader. It need not have every chunk: one
-        that it fetches crosses the network once, as it would from the leader."""
+        """Whether gateways on this machine should prefer this node to the leader."""
         voters = self._consensus.configuration.voters
         if len(voters) == 1 or self.node_id not in voters:
             return False
@@ -395,9 +408,10 @@ class ClusterView:
             with self._reader.transaction_without_waiting():
                 witness = self._reader.placement().witness
                 active_format = self._reader.applied_position().format
+                has_caught_up = self._backfill.has_caught_up
         except CorruptData:  # the node must still be able to name its leader
             return False
-        return witness != self.node_id and not self.readiness_problems(active_format)
+        return has_caught_up and witness != self.node_id and not self.readiness_problems(active_format)
 
     def readiness_problems(self, active_format: int) -> list[str]:
         """Return the explanations of the readiness checks that fail. Any thread may call this."""

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Mapping
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.disk.write_tracking import TrackedStorage
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
-from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.cluster.successors import Handicap, Succession
 from raftfs.server.service.cluster.write_health import WriteHealth
 from raftfs.server.service.context import ServiceContext
 
@@ -23,13 +23,14 @@ log = logging.getLogger(__name__)
 
 
 class StorageMonitor:
-    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
+    def __init__(self, context: ServiceContext, cluster: ClusterView, succession: Succession) -> None:
         self._consensus = context.consensus
         self._transport = context.transport
         self._reader = context.reader
         self._spaces = {"chunk": context.chunk_space, "pack": context.space}
         self._clock = context.clock
         self._cluster = cluster
+        self._succession = succession
         self.monitored: list[WriteHealth] = []
         self._log_space = context.space
         self._log_writes = 0  # as of the last round
@@ -64,12 +65,13 @@ class StorageMonitor:
         """With a fault, find out whether another member can take over the requests and the leadership."""
         if self._cluster.storage_fault is None:
             return
-        healthy = self._healthy_voters(await self._cluster.query_peer_statuses())
+        await self._cluster.query_peer_statuses()
+        healthy = self._succession.choose(worst=Handicap.WRONG_CLOCK)
         witness = self._reader.placement().witness
         self._cluster.has_healthy_data_node = any(name != witness for name in healthy)
         if not self._should_transfer():
             return
-        for name in sorted(healthy, key=lambda name: name == witness):
+        for name in healthy:
             if await self._passes_probe(name):
                 await self._transfer_leadership(name)
                 return
@@ -77,15 +79,6 @@ class StorageMonitor:
     def _should_transfer(self) -> bool:
         is_failing = any(health.is_failing for health in self.monitored)
         return is_failing and self._consensus.is_leader and not self._backoff.is_active
-
-    def _healthy_voters(self, statuses: Mapping[str, NodeStatus | None]) -> list[str]:
-        """Return the other voters that can store data, the most up to date first."""
-        applied = {
-            name: status.applied_index
-            for name, status in sorted(statuses.items())
-            if name in self._consensus.configuration.voters and status is not None and status.can_store_data
-        }
-        return sorted(applied, key=lambda name: -applied[name])
 
     async def _passes_probe(self, peer: str) -> bool:
         try:

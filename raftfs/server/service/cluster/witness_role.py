@@ -6,39 +6,22 @@ from __future__ import annotations
 import logging
 import math
 from collections import deque
-from collections.abc import Mapping
 from functools import partial
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
-from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.cluster.successors import Handicap, Succession
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader, copy_size_upper_bound
-from raftfs.server.state.commands import Placement
 from raftfs.server.state.reads.chunks import chunk_bytes_after_seq, last_chunk_seq
 
 log = logging.getLogger(__name__)
 
 
-def fit_data_nodes(table: Placement, voters: frozenset[str], statuses: Mapping[str, NodeStatus | None]) -> list[str]:
-    """Return the data nodes that have no reason to give the leadership up again, the most up to date first. Each must
-    reach every member that responded: otherwise the witness connects more of the cluster than it would."""
-    responding = {name: status for name, status in statuses.items() if status is not None}
-    commit = max(status.commit_index for status in responding.values())
-    fit = {
-        name: status.applied_index
-        for name, status in sorted(responding.items())
-        if name in voters.difference([table.witness], table.draining)
-        and status.can_store_data
-        and abs(status.clock_ahead_ms or 0) <= limits.CLOCK_WRONG_MS
-        and commit - status.applied_index <= limits.PROMOTION_LAG_ENTRIES_MAX
-        and responding.keys().isdisjoint(status.cannot_connect or ())
-    }
-    return sorted(fit, key=lambda name: -fit[name])
-
-
 class WitnessRole:
-    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
+    def __init__(self, context: ServiceContext, cluster: ClusterView, succession: Succession) -> None:
+        self._succession = succession
         self._consensus, self._reader, self._space = context.consensus, context.reader, context.space
         self._chunk_space = context.chunk_space
         self._thread, self._clock, self._cluster = context.housekeeping, context.clock, cluster
@@ -59,8 +42,8 @@ class WitnessRole:
         if not (self._space.is_witness and self._consensus.is_leader):
             self._fit_rounds = {}
             return
-        statuses = await self._cluster.query_statuses()
-        fit = fit_data_nodes(table, self._consensus.configuration.voters, statuses)
+        await self._cluster.query_peer_statuses()
+        fit = self._succession.choose(worst=Handicap.SLOW_DISK)
         self._fit_rounds = {name: self._fit_rounds.get(name, 0) + 1 for name in fit}
         steady = [name for name, rounds in self._fit_rounds.items() if rounds >= limits.WITNESS_FIT_ROUNDS]
         if steady and self._clock.monotonic() >= self._next_transfer_s:

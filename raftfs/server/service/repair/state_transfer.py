@@ -9,7 +9,6 @@ or a change of leader.
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import shutil
 from collections.abc import Awaitable, Callable
@@ -105,7 +104,7 @@ class StateSnapshotFetcher:
     async def fetch_replacement_state(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         """Fetch a snapshot from the leader to replace the corrupt local state, keeping the intact log. Return the
         member that sent it; the caller then sets ``restart_needed``. Concurrent calls share one snapshot. If this node
-        is the leader, it first transfers the leadership to one of the voters that ``sources`` returns."""
+        is the leader, it first transfers the leadership, as soon as ``sources`` returns a voter."""
         async with self._replacement_lock:
             if not self._source_member:
                 self._source_member = await self._fetch_until_success(sources)
@@ -120,16 +119,13 @@ class StateSnapshotFetcher:
         self._min_index = consensus.status().applied_index
         # The snapshot may be older than the end of this log, whose entries are then applied to it again.
         self._retention.retain_for_own_state(self._min_index)
-        for tries in itertools.count():
-            if consensus.is_leader and (others := await sources()):
-                await consensus.transfer_leadership(
-                    timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=others[tries % len(others)]
-                )
+        while True:
+            if consensus.is_leader and await sources():
+                await consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX)
             leader = consensus.leader_id
             if leader is not None and not consensus.is_leader and await self._try_fetch_snapshot(leader):
                 return leader if self._download is None else self._download.source
             await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
-        raise AssertionError("it tries for ever")
 
     async def _fetch_and_request_restart(self, leader: str) -> None:
         """Fetch a snapshot that is newer than the local state, and request a restart to install it."""

@@ -25,6 +25,7 @@ class FakeLeader:
         self.state = RaftState("a", frozenset(others), last_index=last, commit_index=commit)
         self.others = others
         self.notified: list[str] = []
+        self.ranks = dict.fromkeys(others, 0)
 
     def successors(self, index: int) -> list[str]:
         return [name for name, match in self.others.items() if match >= index]
@@ -34,7 +35,7 @@ def start_transfer(leader: FakeLeader, now: list[float], to: str | None = None) 
     context = RaftContext(
         leader.state, RaftTimes(), lambda _peer, _message: None, lambda: now[0], Random(1), AdaptiveTimeout(lambda: 0.0)
     )
-    return LeadershipTransfer(context, leader.successors, leader.notified.append, to)
+    return LeadershipTransfer(context, leader.successors, leader.notified.append, to, leader.ranks.__getitem__)
 
 
 def test_proposals_pause_only_once_the_successor_has_all_committed_entries() -> None:
@@ -51,6 +52,21 @@ def test_proposals_pause_only_once_the_successor_has_all_committed_entries() -> 
     one.tick()
     assert one.is_pausing_proposals
     assert leader.notified == ["c"]
+
+
+@pytest.mark.parametrize(("catches_up", "successor"), [(True, "c"), (False, "b")])
+def test_best_ranked_voter_may_catch_up_briefly_while_proposals_continue(catches_up: bool, successor: str) -> None:
+    leader, now = FakeLeader(9, 9, b=9, c=8), [0.0]
+    leader.ranks["b"] = 1
+    one = start_transfer(leader, now)
+    one.tick()
+    assert not one.is_pausing_proposals
+    if catches_up:
+        leader.others["c"] = 9
+    else:
+        now[0] = ATTEMPT_TIMEOUT_S
+    one.tick()
+    assert leader.notified == [successor]
 
 
 def test_proposals_resume_and_another_voter_is_tried_if_nobody_takes_over() -> None:

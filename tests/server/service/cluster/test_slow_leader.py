@@ -10,8 +10,9 @@ import pytest
 
 from raftfs import limits
 from raftfs.diagnosis import MemberProbe, find_problems
+from raftfs.fault_injection.overrides import override
 from raftfs.server.service.cluster.placement_control import PlacementChange
-from raftfs.server.service.cluster.slow_leader import SlowLeaderMonitor
+from raftfs.server.service.cluster.slow_leader import PeerLatency, estimate_write_s
 from tests.support.three_services import FakeCluster, fake_cluster
 
 
@@ -20,10 +21,9 @@ class Disks:
         self.cluster = cluster
         self.leaders = ["n1"]
         self.read_bytes = 0
-        self._monitors = [
-            SlowLeaderMonitor(service.context, service.cluster, lambda: self.read_bytes)
-            for service in cluster.services.values()
-        ]
+        self._monitors = [service.slow_leader for service in cluster.services.values()]
+        for monitor in self._monitors:
+            override(monitor, _count_read_bytes=lambda: self.read_bytes)
 
     async def run(self, seconds: int, *writes_ms: float | None) -> None:
         """In each second, let each member's log write take the given time. None reports nothing, as old releases do."""
@@ -72,6 +72,59 @@ async def test_leadership_moves_once_to_the_fastest_member_and_leaves_a_notice(d
 async def test_leadership_stays(disks: Disks, writes_ms: tuple[float | None, ...]) -> None:
     await disks.run(40, *writes_ms)
     assert disks.leaders == ["n1"]
+
+
+@pytest.mark.parametrize(
+    ("peers_ms", "write_ms"),
+    [
+        # (log write, round trip) of the successor, and of the other peers that are needed for a majority
+        ([(2, 0), (8, 0)], 8),
+        ([(8, 0), (1, 150)], 151),
+        ([(1, 150), (8, 0)], 308),
+        ([(2, 20), (2, 20)], 42),
+        ([(2, 0), (2, 1), (2, 1), (2, 150)], 3),
+    ],
+    ids=["all near", "distant follower", "distant successor", "equal distances", "distant member outside the quorum"],
+)
+def test_estimate_counts_round_trips(peers_ms: list[tuple[int, int]], write_ms: int) -> None:
+    peers = {f"n{number}": PeerLatency(log / 1000, trip / 1000) for number, (log, trip) in enumerate(peers_ms)}
+    majority = (len(peers) + 1) // 2 + 1
+    assert estimate_write_s("n0", peers, majority) == pytest.approx(write_ms / 1000)
+
+
+@pytest.mark.parametrize(("leader_ms", "leaders"), [(60, ["n1"]), (400, ["n1", "n2"])])
+async def test_leadership_moves_only_if_the_disk_costs_more_than_the_distance(
+    disks: Disks, leader_ms: int, leaders: list[str]
+) -> None:
+    round_trips_s = {"n2": 0.001, "n3": 0.15}
+    override(disks.cluster.leader.cluster, round_trip_s=round_trips_s.get)
+    await disks.run(40, leader_ms, 8, 1)
+    assert disks.leaders == leaders
+
+
+@pytest.mark.parametrize("chosen", ["n1", "n2"])
+async def test_leader_that_an_operator_chose_stays_until_its_disk_gets_much_slower(disks: Disks, chosen: str) -> None:
+    def writes_ms(slow_ms: int) -> list[int]:
+        return [slow_ms if name == chosen else 2 for name in disks.cluster.names]
+
+    await disks.run(1, *writes_ms(100))
+    await disks.cluster.leader.members.transfer_leadership(chosen)
+    disks.cluster.clock.advance(2 * limits.SLOW_LEADER_PAUSE_S)
+    await disks.run(40, *writes_ms(200))
+    assert disks.cluster.log.leader == chosen
+    await disks.run(40, *writes_ms(400))
+    assert disks.cluster.log.leader != chosen
+
+
+async def test_choice_of_an_operator_ends_with_the_term(disks: Disks) -> None:
+    await disks.run(30, 200, 20, 2)
+    await disks.cluster.leader.members.transfer_leadership("n1")
+    await disks.run(40, 200, 20, 2)
+    assert disks.leaders == ["n1", "n3", "n1"]
+    disks.cluster.log.set_leader("n2")
+    disks.cluster.log.set_leader("n1")
+    await disks.run(30, 200, 20, 2)
+    assert disks.leaders == ["n1", "n3", "n1", "n3"]
 
 
 async def test_spikes_do_not_add_up_even_if_idle_time_follows_them(disks: Disks) -> None:
