@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import importlib
 import math
+import re
 import shlex
 import signal
 import sys
@@ -148,8 +149,9 @@ def _command(name: str, options: argparse.Namespace) -> str:
     if name == "release":
         for flag in ("baseline", "candidate", "only"):
             if value := getattr(options, flag):
-                words += [f"--{flag}", shlex.quote(value)]
-    return f"make bench BENCH={shlex.quote(' '.join(words))}"
+                words += [f"--{flag}", value]
+    arguments = " ".join(word if re.fullmatch(r"[\w.-]+", word) else f'"{word}"' for word in words)
+    return f"make bench BENCH={shlex.quote(arguments)}"
 
 
 if __name__ == "__main__":

@@ -102,8 +102,21 @@ class Cluster(Deployment):
         return was_leader
 
     def wait_until_caught_up(self) -> None:
+        """Wait until all nodes have applied the log. ``cluster.wait`` takes seconds longer, to account for chunks."""
         with self._client() as client:
-            client.admin.cluster.wait(timeout=_CATCH_UP_S_MAX)
+
+            def applied_indexes() -> list[int]:
+                return [member.applied_index or 0 for member in client.admin.cluster.status().members]
+
+            target = max(applied_indexes())
+            processes.wait_for(lambda: min(applied_indexes()) >= target, "the slowest node", interval_s=0.05)
+
+    def restart_in_turn(self, nodes: Sequence[int]) -> None:
+        """Restart these nodes as the manual's rolling restart does."""
+        for node in nodes:
+            self.restart([node])
+            with self._client() as client:
+                client.admin.cluster.wait(timeout=_CATCH_UP_S_MAX)
 
     def restart(self, nodes: Sequence[int]) -> None:
         """Stop these nodes together as a service manager does, start them, and wait until they have caught up."""

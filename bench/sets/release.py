@@ -104,8 +104,7 @@ class _Side:
         self.cluster.call("start")
         if row.rolling_restart:
             time.sleep(_RESTART_DELAY_S)
-        for node in row.rolling_restart:
-            self.cluster.restart([node])
+            self.cluster.restart_in_turn(row.rolling_restart)
         return self.cluster.call("finish", seconds=_TURN_S)
 
     @contextmanager
