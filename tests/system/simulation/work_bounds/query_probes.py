@@ -17,7 +17,7 @@ from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.files.snapshots import load_snapshots
-from raftfs.server.state.history.holding import find_entry_of_hold
+from raftfs.server.state.history.holding import find_entry_of_hold, is_readable_without_holds
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
@@ -124,6 +124,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (load_quota, "/wide"),
         (load_pruned_histories, "/"),
         (find_entry_of_hold, ReadHold("/bucket/hot", revision)),
+        (is_readable_without_holds, ReadHold("/bucket/hot", revision)),
         (read_kept_usage, "/bucket"),
         (find_history_policy, "/bucket/hot"),
         (list_history_policies_in, "/bucket"),
