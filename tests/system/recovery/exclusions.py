@@ -43,6 +43,12 @@ AFTER_RECOVERY = [
         "Until a revision is pruned, the original shows the tree of that time. Then it shows the kept version with "
         "its ID and its latest tags, as a copy always does. S3's responses are compared.",
     ),
+    Exclusion(
+        "API snapshot .*",
+        r"body\.entries\.\d+\.public",
+        "A restore makes each snapshot's tree current for a while, so it leaves out flags that may have been revoked.",
+        only_in="original",
+    ),
     Exclusion("API .*", r"headers\.content-length", "Revisions have more digits. The bodies themselves are compared."),
 ]
 
