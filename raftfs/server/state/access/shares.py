@@ -93,7 +93,8 @@ def find_bucket_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:
 
 
 def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
-    return [share for share in _select(db, "TRUE") if is_share_active(db, share, now_ms)]
+    """Return the active shares, and those of files that a directory has replaced, so that they can be revoked."""
+    return [share for share in _select(db, "TRUE") if not _has_ended(db, share, now_ms)]
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
@@ -112,13 +113,17 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
     return _select(db, condition, values)
 
 
-def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
-    """Return False if the share has expired, or is bound to a file revision whose contents were overwritten, or if a
-    directory has taken the place of its file."""
+def _has_ended(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
+    """Return True if the share has expired, or is bound to a file revision whose contents were overwritten."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
+        return True
+    return share.revision is not None and _file_contents_revision(db, share.path) != share.revision
+
+
+def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
+    """Return False if the share has ended, or a directory has taken the place of its file."""
+    if _has_ended(db, share, now_ms):
         return False
-    if share.revision is not None:
-        return _file_contents_revision(db, share.path) == share.revision
     if not share.is_of_file:
         return True
     found = namespace.find(db, share.path)

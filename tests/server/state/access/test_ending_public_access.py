@@ -27,7 +27,7 @@ from raftfs.server.state.commands import (
     Undelete,
     encode,
 )
-from raftfs.server.state.reads.access import read_shares
+from raftfs.server.state.reads.access import is_share_valid, read_shares
 from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.reads.listings import list_key_page, without_ended_flags
 from tests.server.state.driver import Driver
@@ -66,6 +66,11 @@ def is_public(driver, path, revision=None):
 
 def shared_paths(driver):
     return sorted(share.path for share in driver.reader.run_query(read_shares, driver.now_ms))
+
+
+def active_paths(driver):
+    shares = driver.reader.run_query(read_shares, driver.now_ms)
+    return sorted(one.path for one in shares if driver.reader.run_query(is_share_valid, one, driver.now_ms))
 
 
 def away_and_back(path):
@@ -223,13 +228,14 @@ def test_the_share_of_a_file_does_not_apply_to_a_directory(old_driver):
     for name in ("old", "new"):
         must(old_driver, Remove(f"/b/{name}"))
         old_driver.put(f"/b/{name}", b"2")
-    assert shared_paths(old_driver) == ["/b/new", "/b/old"]
+    assert active_paths(old_driver) == ["/b/new", "/b/old"]
     for name in ("old", "new"):
         must(old_driver, Remove(f"/b/{name}"))
         must(old_driver, MakeDirectory(f"/b/{name}"))
-    assert shared_paths(old_driver) == []
+    assert active_paths(old_driver) == []
+    assert shared_paths(old_driver) == ["/b/new", "/b/old"], "they can still be revoked"
     must(old_driver, ShareCreate("new", "/b/new"))
-    assert shared_paths(old_driver) == ["/b/new"]
+    assert active_paths(old_driver) == ["/b/new"]
 
 
 def test_a_private_write_is_rejected_only_by_the_share_of_its_own_path(driver):
