@@ -225,8 +225,7 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
         entry = await client.stat(path, author=True, **options)
         if _reads_the_past(options):
             return entry, None
-        search_s = 0 if entry.type == "directory" else None
-        return entry, await client.shares._explain_if_permitted(path, search_s=search_s, **_freshness(options))
+        return entry, await client.shares._explain_if_permitted(path, **_freshness(options))
 
     entry, access = connection.run_with_client(look_up)
     rows: list[tuple[str, object]] = [
