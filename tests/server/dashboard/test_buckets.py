@@ -84,7 +84,7 @@ def test_bucket_is_created_configured_and_deleted(
     log_in(browser, cluster, "buckets")
     browser.click("main button", "New bucket")
     browser.press("site", Keys.TAB, Keys.SPACE, Keys.ENTER)
-    browser.find(".table tr", "Enabled Unlimited No")
+    browser.find(".table tr", "Enabled Unlimited Not by share or policy")
     assert s3.get_bucket_versioning(Bucket="site")["Status"] == "Enabled"
     for body in (b"old", b"new"):
         s3.put_object(Bucket="site", Key="page", Body=body)
@@ -226,7 +226,9 @@ def test_details_show_what_s3_clients_see(browser: Browser, cluster: LocalCluste
     log_in(browser, cluster, "/media")
     browser.click("#about")
     browser.find(".object-details a", "Bucket settings")
-    assert browser.run(PROPERTIES) == {}
+    assert browser.run(PROPERTIES) == {
+        "Public": "Not the folder, but files in it, through the ACL public-read of /media/logo"
+    }
 
     show_details(browser, "logo")
     browser.find(".object-details", "image/x-logo")

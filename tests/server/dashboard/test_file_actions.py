@@ -177,8 +177,8 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     with connect(cluster.url, token=client.admin.tokens.create("colleague", ["writer:/marks"])) as colleague:
         colleague.shares.create("/marks/site", public=True)
     log_in(browser, cluster, "/marks")
-    browser.find(f"{row('site')} .share-mark", "Public")
-    assert browser.texts(".share-mark:not([hidden])") == ["Public"]
+    browser.find(f"{row('site')} .share-mark", "Shared")
+    assert browser.texts(".share-mark:not([hidden])") == ["Shared"]
     icons = "return [...document.querySelectorAll('#rows a use')].map(each => each.getAttribute('href'))"
     assert browser.run(icons) == ["#i-folder", "#i-file", "#i-pdf"]
     browser.click(f"{row('site.pdf')} .size")
@@ -189,7 +189,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     browser.click("dialog[open] button", "Done")
     wait_for_dialog_to_close(browser)
     browser.click(f"{row('site')} a")
-    browser.find(f"{row('index.html')} .share-mark", "Public")
+    browser.find(f"{row('index.html')} .share-mark", "Shared")
     show_details(browser, "index.html")
     browser.find(".sharing li", "Shared with anyone through /marks/site")
     browser.click(".sharing a", "Manage shares")
@@ -198,7 +198,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     wait_for_dialog_to_close(browser)
     browser.open(f"{cluster.url}/#/marks")
     browser.find(f"{row('site.pdf')} .share-mark", "Shared")
-    browser.wait_gone(".share-mark:not([hidden])", "Public")
+    browser.wait_gone(f"{row('site')} .share-mark:not([hidden])")
 
 
 @pytest.mark.deep

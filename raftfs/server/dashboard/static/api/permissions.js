@@ -28,9 +28,11 @@ export const hasRole = (role, path) => grants.some(grant => includesRole(grant, 
 
 export const hasRoleAnywhere = role => grants.some(grant => includesRole(grant, role));
 
+/** Return the paths that a grant with this role or action names. */
+export const grantedPaths = role => grants.filter(grant => includesRole(grant, role)).map(grant => grant.prefix);
+
 /** Return the names of the top-level directories that a grant with this role names. */
-export const topLevelGrants = role =>
-  grants.filter(grant => includesRole(grant, role) && isTopLevel(grant.prefix)).map(grant => baseName(grant.prefix));
+export const topLevelGrants = role => grantedPaths(role).filter(isTopLevel).map(baseName);
 
 /** Return the root if the caller can read it, or else the first path that they have access to. */
 export const homeDirectory = () => hasRole("list", "/") ? "/" : (grants.find(grant => includesRole(grant, "list")) ?? grants[0])?.prefix ?? "/";

@@ -47,7 +47,7 @@ async function remove(name, query, deleted) {
 
 function describeRecovery({history_age_s}) {
   if (!history_age_s) return "The cluster keeps no history, so this cannot be undone.";
-  return `You can restore the bucket from the trash for ${formatAge(history_age_s)}, but not its public ACL or bucket policy. ` +
+  return `You can restore the bucket from the trash for ${formatAge(history_age_s)}, but not its share links or any public access. ` +
     "After that, its versions are deleted permanently.";
 }
 

@@ -10,6 +10,7 @@ import {emptyState} from "../common/empty_state.js";
 import {formatBytes, formatCount, formatTime} from "../common/format.js";
 import {notify, tryOrNotify} from "../common/notifications.js";
 import {pathUrl} from "../common/views.js";
+import {fetchPublicAccess, POLL_SEARCH_MS} from "../files/public_sources.js";
 import {corsSetting} from "./cors.js";
 import {askToDelete} from "./creation_and_deletion.js";
 import {expendableHistorySetting} from "./expendable_history.js";
@@ -18,8 +19,8 @@ import {accessBlockSetting, fetchOwnAcl, publicAccessSetting} from "./public_acc
 import {bucketUrl, fetchBucket} from "./requests.js";
 import {versioningSetting} from "./versioning.js";
 
-// Each setting is a function of {bucket, path, cluster, hasFormat6, ownAcl}. It returns its `title`, its `lines` of
-// text, an optional `hint`, its `field` in `bucket.errors`, and `actions`: pairs of a label and `ask(bucket, changed)`.
+// Each setting is a function of {bucket, path, cluster, hasFormat6, access, ownAcl}. It returns its `title`, its `lines`
+// of text, an optional `hint`, its `field` in `bucket.errors`, and `actions`: pairs of a label and `ask(bucket, changed)`.
 
 function objectLockSetting({bucket, path}) {
   const lock = bucket.object_lock;
@@ -80,9 +81,11 @@ export async function bucketPanels(name, changed, deleted) {
     if (error.code !== "not_found") throw error;
     return [backLink, panel(name, null, emptyState("database", "This bucket does not exist", "It may have been deleted or renamed."))];
   }
-  const [cluster, ownAcl] = await Promise.all([fetchNow(SETTINGS_URL), fetchOwnAcl(bucket)]);
+  const path = `/${bucket.name}`;
+  const [cluster, access, ownAcl] = await Promise.all([
+    fetchNow(SETTINGS_URL), fetchPublicAccess(path, {searchMs: POLL_SEARCH_MS}), fetchOwnAcl(bucket)]);
   const hasFormat6 = Number.isInteger(cluster.ignore_public_acls); // earlier data formats lack this setting
-  const facts = {bucket, path: `/${bucket.name}`, cluster, hasFormat6, ownAcl};
+  const facts = {bucket, path, cluster, hasFormat6, access, ownAcl};
   const rows = SETTINGS.map(setting => settingRow(setting(facts), bucket, changed));
   return [backLink, overviewPanel(bucket, deleted), panel("Settings", null, make("ul", {class: "bucket-settings"}, rows))];
 }

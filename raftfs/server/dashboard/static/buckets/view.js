@@ -1,7 +1,7 @@
 // The Buckets view: "#buckets" lists the buckets, and "#buckets/NAME" shows one.
 
 import {hasRole, topLevelGrants} from "../api/permissions.js";
-import {fetchNow, LivePage, panel, table} from "../admin/live_page.js";
+import {fetchNow, LivePage, note, panel, table} from "../admin/live_page.js";
 import {replaceUrl} from "../common/dialogs.js";
 import {make} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
@@ -67,7 +67,7 @@ const bucketRow = bucket => [
   Number.isInteger(bucket.history_bytes) ? formatBytes(bucket.history_bytes) : "Unknown",
   describeVersioning(bucket),
   !bucket.history_policy && isHistoryExpendable(bucket) ? "Expendable" : describePolicy(bucket.history_policy),
-  bucket.is_public ? make("b", {class: "warn"}, "Yes") : "No",
+  bucket.is_public ? make("b", {class: "warn"}, "Yes") : "Not by share or policy", // the ACLs of objects would need a search
 ];
 
 /** Return the button that creates a bucket. A token for certain buckets gets it only while one of them is missing. */
@@ -86,7 +86,8 @@ async function listPanel() {
   const content = buckets.length ? table(HEADINGS, buckets.map(bucketRow))
     : emptyState("database", "No buckets yet", "A bucket is a top-level folder. S3 programs see its files as objects.");
   const more = hasMore ? make("p", {class: "note"}, make("button", {onclick: showMore}, "Show more")) : null;
-  return panel("Buckets", newButton(buckets), content, more);
+  const caveat = buckets.length ? note("Single objects can also be public through their own ACL. A bucket's page checks those.") : null;
+  return panel("Buckets", newButton(buckets), content, more, caveat);
 }
 
 /** Add the view, unless the caller's permissions cover no whole bucket. */

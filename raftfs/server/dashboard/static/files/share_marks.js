@@ -1,10 +1,12 @@
-// Marks the entries that can be read without an access token. Shares cause no watch events, so the list is polled.
+// Marks the entries that have a share. Shares cause no watch events, so the list is polled. It does not say whether a
+// public share is in effect, so a mark does not either.
 
 import {getJson} from "../api/client.js";
 import {icon, make, nameElement, escapeInvisible} from "../common/dom.js";
 import {formatTime} from "../common/format.js";
 import {parent} from "../api/paths.js";
 import {hasRoleAnywhere} from "../api/permissions.js";
+import {fetchPublicAccess} from "./public_sources.js";
 
 const LISTED_MAX = 5;
 
@@ -19,13 +21,19 @@ export function describeAudience({type, password, listing, policy}) {
   return `anyone${policy ? ", as the bucket policy allows" : ""}${listing === false ? ", without listing" : ""}`;
 }
 
+function describeMark(share, path) {
+  if (share.type === "link") return `${share.path === path ? "Shared" : `In ${share.path}, which is shared`} with ${describeAudience(share)}`;
+  return `${share.path} has a ${share.policy ? "bucket policy" : "public share"}. Details shows whether this item is public.`;
+}
+
 function drawMark(mark) {
-  const {path} = mark.dataset, shares = sharesOf(path), share = shares.find(({type, policy}) => type === "public" && !policy) ?? shares[0];
+  const {path} = mark.dataset;
+  const shares = sharesOf(path);
+  const share = shares.find(({type}) => type === "public") ?? shares[0];
   mark.hidden = !share;
   if (!share) return mark;
-  const isPublic = share.type === "public" && !share.policy; // a bucket policy may cover only some of the files
-  mark.title = escapeInvisible(`${share.path === path ? "Shared" : `In ${share.path}, which is shared`} with ${describeAudience(share)}`);
-  mark.replaceChildren(icon(isPublic ? "public" : "share"), isPublic ? "Public" : "Shared");
+  mark.title = escapeInvisible(describeMark(share, path));
+  mark.replaceChildren(icon("share"), "Shared");
   return mark;
 }
 
@@ -41,8 +49,12 @@ export async function refreshShareMarks() {
 }
 
 /** The section of the details panel that says who can read an entry without an access token. */
-export function sharingSection({path}) {
-  const shares = sharesOf(path);
+export async function sharingSection({path}) {
+  let shares = sharesOf(path);
+  if (shares.some(({type}) => type === "public")) {
+    const {inEffect} = await fetchPublicAccess(path);
+    shares = shares.filter(({type, name}) => type === "link" || inEffect.some(source => source.name === name));
+  }
   const item = share => make("li", {}, `Shared with ${describeAudience(share)}`, share.path === path ? null : [" through ", nameElement(share.path)],
     share.expires_ms === null ? null : `, until ${formatTime(share.expires_ms)}`);
   return shares.length ? make("section", {class: "sharing"}, make("h3", {}, "Sharing"), make("ul", {}, shares.slice(0, LISTED_MAX).map(item)),
