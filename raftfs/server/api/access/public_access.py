@@ -29,7 +29,7 @@ _SEARCH_MS_MAX: Final = 10_000
 _SEARCH: Final = Parameter(
     "search_ms",
     "Search the files below a directory for an ACL that is in effect, for about this long. With 0, only the first "
-    f"{limits.PAGE_ENTRIES_DEFAULT} entries are searched. Requires `list`.",
+    f"{limits.PAGE_ENTRIES_DEFAULT} entries are searched.",
     int_schema(0, _SEARCH_MS_MAX),
 )
 _GLOB: Final = Parameter(
@@ -43,17 +43,18 @@ class PublicAccessRoutes(RouteGroup):
     @operation(
         "GET /v1/public/{path}",
         "Find out whether a path is public, and why.",
-        text="The path need not exist. Without the action `list`, shares below it are omitted.",
+        text="The path need not exist. Without the action `list`, nothing below a directory is examined.",
         query=(*FRESHNESS_QUERY, _SEARCH),
         responses={200: ResponseSpec("What makes it public.", PublicAccess)},
     )
     async def get(self, request: Request) -> Response:
         path = paths.normalize(request.path)
         read = parse_read_options(request)
-        explain = partial(_explain, path, self._now_ms(), has_role("list", path))
+        can_list = has_role("list", path)
+        explain = partial(_explain, path, self._now_ms(), can_list)
         access, _ = await self.service.files.query(path, read, explain, needed=required_actions.STAT)
         search_ms = request.query.get("search_ms")
-        if search_ms is not None and not access.is_complete:
+        if search_ms is not None and can_list and not access.is_complete:
             await self._search_acls(request, read, access, min(search_ms / 1000, request.remaining_s() / 2))
         return json_response(access)
 
@@ -104,8 +105,11 @@ class PublicAccessRoutes(RouteGroup):
 def _explain(path: str, now_ms: int, can_list: bool, reader: Reader) -> PublicAccess:
     stat = reader.run_query(stat_path, path)
     sources = PublicSources(reader, now_ms).explain(path, stat, with_contents=can_list)
-    may_have_acls = stat is not None and stat.is_directory and not reader.run_query(are_public_versions_suspended, path)
-    return PublicAccess(path=path, sources=sources, is_complete=not may_have_acls)
+    if stat is None or not stat.is_directory:
+        is_complete = True
+    else:
+        is_complete = can_list and reader.run_query(are_public_versions_suspended, path)
+    return PublicAccess(path=path, sources=sources, is_complete=is_complete)
 
 
 def _search_page(path: str, cursor: str | None, now_ms: int, reader: Reader) -> tuple[list[PublicSource], str | None]:
