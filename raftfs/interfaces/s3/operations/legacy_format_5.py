@@ -23,13 +23,11 @@ from raftfs.interfaces.s3.bucket_settings import BucketSettings, read_setting
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.conditions import DeleteCondition
 from raftfs.interfaces.s3.operations.key_history import KeyHistoryEntry, is_revision, iter_key_history
-from raftfs.interfaces.s3.operations.legacy import bucket_shares
 from raftfs.interfaces.s3.operations.public_access import is_public_path, share_conflict_error
 from raftfs.interfaces.s3.protocol import lock_headers
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import Entry, Version
-from raftfs.models.bucket_policy import parse_policy
 
 
 def settings_as_metadata(settings: BucketChanges) -> Mapping[str, str | None]:
@@ -159,13 +157,3 @@ async def share_version(call: S3Call, revision: FileRevision) -> None:
         pass  # another client has replaced or removed it
     except errors.AlreadyExists as error:
         raise share_conflict_error(error) from None
-
-
-async def is_bucket_public(call: S3Call, document: str | None) -> bool:
-    """``document`` is the bucket's policy."""
-    try:
-        if document is not None and parse_policy(document, call.bucket).readable:
-            return True
-    except ValueError:  # the document describes a share that no policy could create, such as one that expires
-        return True
-    return bool(await bucket_shares.find_covering_shares(call))

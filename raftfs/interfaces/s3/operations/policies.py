@@ -12,7 +12,7 @@ from raftfs.common import paths
 from raftfs.common.http import Response
 from raftfs.common.net.tokens import policy_share_name
 from raftfs.interfaces.s3.call import S3Call, xml_response
-from raftfs.interfaces.s3.operations import legacy_format_5, public_access, shown_shares
+from raftfs.interfaces.s3.operations import public_access, shown_shares
 from raftfs.interfaces.s3.operations.legacy import bucket_shares
 from raftfs.interfaces.s3.operations.shown_shares import WrittenPolicy
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
@@ -56,7 +56,7 @@ async def get_policy_status(call: S3Call) -> Response:
     try:
         is_public = (await call.gateway_store.buckets.show(call.bucket)).is_public
     except legacy.NO_BUCKET_ROUTES:
-        is_public = await legacy_format_5.is_bucket_public(call, document)
+        is_public = await bucket_shares.is_bucket_public(call, document)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     return xml_response("PolicyStatus", {"IsPublic": "true" if is_public else "false"})

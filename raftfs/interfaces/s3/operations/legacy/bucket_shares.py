@@ -9,6 +9,7 @@ from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.operations import public_access
+from raftfs.models.bucket_policy import parse_policy
 from raftfs.models.public_access import PublicSource
 
 
@@ -33,6 +34,16 @@ async def find_covering_shares(call: S3Call) -> list[PublicSource]:
         )
         found.append(source)
     return found
+
+
+async def is_bucket_public(call: S3Call, document: str | None) -> bool:
+    """For nodes up to release 0.2.1, which cannot describe a bucket. ``document`` is its policy."""
+    try:
+        if document is not None and parse_policy(document, call.bucket).readable:
+            return True
+    except ValueError:  # the document describes a share that no policy could create, such as one that expires
+        return True
+    return bool(await find_covering_shares(call))
 
 
 async def end_public_access_if_missing(call: S3Call) -> None:
