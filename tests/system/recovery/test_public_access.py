@@ -11,7 +11,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.copying import backup
-from tests.system.recovery.test_bucket_restore import Store, run_store
+from tests.system.recovery.store import Store, run_store
 
 IGNORE_ACLS = {"ignore_public_acls": True}
 
