@@ -12,9 +12,9 @@ from raftfs.compatibility.formats import Since
 from raftfs.models.bucket_policy import matches
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Share, Stat
-from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.reads.access import is_share_valid, read_public_shares
 from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.suspensions import read_flag_suspension, read_share_suspension
 
 _NOT_STORED: Final = 0  # no stored share has this id
 
@@ -114,7 +114,7 @@ def is_still_public(reader: Reader, share: Share, read: PublicRead, now_ms: int)
 def is_suspended(reader: Reader, share: Share, read: PublicRead) -> bool:
     if reader.applied_position().format < Since.PUBLIC_VERSIONS:
         return False
-    return reader.run_query(is_share_suspended, share, read.path, read.listing_prefix is not None)
+    return reader.run_query(read_share_suspension, share, read.path, read.listing_prefix is not None)
 
 
 def _find_public_version(reader: Reader, read: PublicRead) -> Stat | None:
@@ -126,4 +126,4 @@ def _find_public_version(reader: Reader, read: PublicRead) -> Stat | None:
         return None
     if found.is_directory and (read.listing_prefix is not None or read.scope is Scope.FILE_ACLS):
         return None
-    return None if reader.run_query(are_public_versions_suspended, read.path) else found
+    return None if reader.run_query(read_flag_suspension, read.path) else found

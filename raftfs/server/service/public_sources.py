@@ -12,8 +12,8 @@ from raftfs.server.service.public_shares import PublicRead
 from raftfs.server.state import Reader
 from raftfs.server.state.access.anonymous_writers import load_anonymous_token, token_of
 from raftfs.server.state.commands import Share, Stat
-from raftfs.server.state.public_access import are_public_versions_suspended
 from raftfs.server.state.reads.access import read_public_shares, read_public_shares_below, read_public_shares_of
+from raftfs.server.state.reads.suspensions import read_flag_suspension
 
 
 class PublicSources:
@@ -37,7 +37,7 @@ class PublicSources:
                 found = in_effect(contents) or found or contents
             sources += found
         if stat is not None and stat.is_public:
-            is_suspended = self._reader.run_query(are_public_versions_suspended, path)
+            is_suspended = self._reader.run_query(read_flag_suspension, path)
             sources.append(PublicSource(type="acl", path=path, is_suspended=is_suspended))
         if with_contents:
             for share in self._reader.run_query(read_public_shares_below, path, self._now_ms):

@@ -32,6 +32,7 @@ from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.storage.schema import ROOT_INODE
+from raftfs.server.state.tables import namespace
 
 
 def _cluster_ignores_acls(db: sqlite3.Connection) -> bool:
@@ -58,15 +59,25 @@ def _suspends(block: PublicAccessBlock, share: Share) -> bool:
 
 
 def is_share_suspended(
-    db: sqlite3.Connection, share: Share, path: str, lists: bool = False, *, entries_max: int = -1
+    db: sqlite3.Connection,
+    share: Share,
+    path: str,
+    lists: bool = False,
+    *,
+    entries_max: int = -1,
+    at: int | None = None,
 ) -> bool:
     """Return True if a public share has no effect at ``path``. ``lists``: the read includes the path's subtree. For the
-    root, that examines its entries, or the first ``entries_max``; False must then not be used to allow a read."""
+    root, that examines its entries, or the first ``entries_max``; False must then not be used to allow a read.
+    ``at``: the revision of the buckets' settings (None: now)."""
     if _is_acl(share) and _cluster_ignores_acls(db):
         return True
     if path != paths.ROOT or not lists:
-        return _suspends(load_restrictions(db, path).block, share)
+        return _suspends(load_restrictions(db, path, at).block, share)
     # A listing or an archive of the root would expose every bucket.
+    if at is not None:
+        entries = namespace.list_children_at(db, ROOT_INODE, "", entries_max, at)
+        return any(_suspends(decode_restrictions(one.metadata).block, share) for _, one in entries if one.is_directory)
     records = db.execute(
         "SELECT v.metadata FROM (SELECT inode FROM dirent WHERE parent = ? ORDER BY name LIMIT ?) d"
         " CROSS JOIN version v ON v.inode = d.inode WHERE v.content IS NULL AND v.metadata IS NOT NULL",
@@ -75,9 +86,9 @@ def is_share_suspended(
     return any(_suspends(decode_restrictions(record).block, share) for (record,) in records)
 
 
-def are_public_versions_suspended(db: sqlite3.Connection, path: str) -> bool:
+def are_public_versions_suspended(db: sqlite3.Connection, path: str, at: int | None = None) -> bool:
     """Return True if the public flag of a version at ``path`` has no effect."""
-    restrictions = load_restrictions(db, path)
+    restrictions = load_restrictions(db, path, at)
     return restrictions.is_owner_enforced or restrictions.block.ignore_public_acls or _cluster_ignores_acls(db)
 
 

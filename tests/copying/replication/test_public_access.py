@@ -10,8 +10,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftfs import errors
-from raftfs.client import AsyncClient
+from raftfs.client import AsyncClient, Transaction
 from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote
+from raftfs.copying.replication.target import Standby
 from tests.copying.replication.clusters import interrupt_large_change
 from tests.copying.replication.standby_checker import catch_up
 
@@ -237,3 +238,27 @@ async def test_failback_merges_that_acls_are_ignored(sites, changed):
     await catch_up((new, old))
     for site in sites:
         assert await is_readable(site, "/site/f") == (changed == "promoted cluster")
+
+
+@pytest.mark.parametrize("removes_bucket", [False, True])
+async def test_a_hidden_change_does_not_lift_the_block_of_the_visible_tree(sites, removes_bucket) -> None:
+    source, target = sites
+    await source.write("/site/flag", b"secret", parents=True, public=True)
+    await source.write("/site/plain", b"secret")
+    await source.buckets.set("site", **IGNORE_ACLS)
+    await source.shares.create("/", public=True)
+    await catch_up(sites, **ALL)
+
+    changes = Transaction()
+    if removes_bucket:
+        changes.remove("/site", recursive=True)
+    else:
+        changes.set_metadata("/site", {"s3:public-access-block": None})
+    standby = await Standby.load(target)
+    await standby.commit(standby.marker, changes, is_hidden=True)
+    assert await target.read("/site/flag") == b"secret"
+    assert not await is_readable(target, "/site/flag")
+    assert not await is_readable(target, "/site/plain")
+    async with AsyncClient(target.options.endpoints, token=None) as visitor:
+        with pytest.raises((errors.Unauthorized, errors.Forbidden)):
+            await visitor.list_page("/", recursive=True)

@@ -21,9 +21,9 @@ from raftfs.server.service.authorization import has_role, readable_subtrees
 from raftfs.server.service.public_sources import PublicSources
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Page
-from raftfs.server.state.public_access import are_public_versions_suspended
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.reads.suspensions import read_flag_suspension
 
 _SEARCH_MS_MAX: Final = 10_000
 _SEARCH: Final = Parameter(
@@ -108,7 +108,7 @@ def _explain(path: str, now_ms: int, can_list: bool, reader: Reader) -> PublicAc
     if stat is None or not stat.is_directory:
         is_complete = True
     else:
-        is_complete = can_list and reader.run_query(are_public_versions_suspended, path)
+        is_complete = can_list and reader.run_query(read_flag_suspension, path)
     return PublicAccess(path=path, sources=sources, is_complete=is_complete)
 
 

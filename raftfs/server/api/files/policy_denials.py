@@ -9,9 +9,9 @@ from raftfs.errors import InvalidRequest
 from raftfs.models.bucket_policy import GET, LIST, Rule, find_overlap
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Share
-from raftfs.server.state.public_access import is_share_suspended
 from raftfs.server.state.reads.access import read_shares
 from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.suspensions import read_share_suspension
 
 
 def select_denied_reads(rules: Sequence[Rule]) -> list[Rule]:
@@ -25,7 +25,7 @@ def require_not_shared(bucket: str, denials: Sequence[Rule], now_ms: int, reader
         if share.digest is not None or share.policy is not None:
             continue
         pattern = _pattern_in_bucket(reader, share, bucket)
-        if pattern is None or reader.run_query(is_share_suspended, share, bucket):
+        if pattern is None or reader.run_query(read_share_suspension, share, bucket):
             continue
         shared[GET][pattern] = share
         if share.lists and pattern.endswith("*"):

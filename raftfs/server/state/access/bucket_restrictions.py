@@ -30,9 +30,9 @@ def decode_restrictions(encoded: bytes | None) -> Restrictions:
     return Restrictions(block or PublicAccessBlock(), ownership == "BucketOwnerEnforced")
 
 
-def load_restrictions(db: sqlite3.Connection, path: str) -> Restrictions:
-    """Return the restrictions of the bucket that is or contains ``path``."""
-    found = None if path == paths.ROOT else namespace.find(db, buckets.bucket_of(path) or path)
+def load_restrictions(db: sqlite3.Connection, path: str, at: int | None = None) -> Restrictions:
+    """Return the restrictions of the bucket that is or contains ``path`` at the revision ``at`` (None: now)."""
+    found = None if path == paths.ROOT else namespace.find(db, buckets.bucket_of(path) or path, at)
     if found is None or not found.is_directory:
         return Restrictions()
     return decode_restrictions(found.metadata)
