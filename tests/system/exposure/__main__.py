@@ -37,7 +37,9 @@ def main() -> int:
         for seed in range(arguments.seed, arguments.seed + arguments.episodes):
             result = run_episode(deployment, seed, scope)
             counts += result.counts
-            if result.difference is not None:
+            if result.difference is None:
+                print(f"seed {seed}: {len(result.steps)} steps without a difference", flush=True)
+            else:
                 print(result, flush=True)
                 found[f"{result.steps[-1].variant}: {result.difference.kind}"] += 1
             if arguments.until in found:

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import io
-import os
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
+from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
-from unittest import mock
 
 import urllib3
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs_cli.main import run
 from tests.support.clusters import SMALL_RESERVE_BYTES, wait_until
 from tests.support.s3_requests import Key, Request, element
+from tests.system.exposure.command_runner import CommandRunner, command_runner
 from tests.system.exposure.differences import Difference, Kind
 
 CONFIDENTIAL = "confidential"
@@ -44,7 +41,8 @@ class Outcome(NamedTuple):
 class Site:
     """A running cluster, with an administrator's clients and an anonymous one."""
 
-    def __init__(self, stack: ExitStack) -> None:
+    def __init__(self, stack: ExitStack, run: CommandRunner) -> None:
+        self._run = run
         self.cluster = stack.enter_context(LocalCluster(1, s3=True, auth=True, reserve_bytes=SMALL_RESERVE_BYTES))
         self.fs = stack.enter_context(self.cluster.client(deadline_s=_TIMEOUT_S))
         self.anonymous = stack.enter_context(urllib3.PoolManager(retries=False, timeout=_TIMEOUT_S))
@@ -64,15 +62,9 @@ class Site:
         self._wait_for_format()
 
     def command(self, *words: str | Path, **variables: str) -> Outcome:
-        """Run ``raftfs`` in this process, which saves its start-up time."""
-        output = io.TextIOWrapper(io.BytesIO(), write_through=True)
-        error = io.TextIOWrapper(io.BytesIO(), write_through=True)
-        environment = self.cluster.environment | variables
-        with mock.patch.dict(os.environ, environment), redirect_stdout(output), redirect_stderr(error):
-            code = run([str(word) for word in words])
-        outcome = Outcome(code == 0, output.buffer.getvalue().decode(), error.buffer.getvalue().decode())
-        assert code != _USAGE_ERROR, outcome.error  # even a step that may fail must be a valid command
-        return outcome
+        code, output, error = self._run([str(word) for word in words], self.cluster.environment | variables)
+        assert code != _USAGE_ERROR, error  # even a step that may fail must be a valid command
+        return Outcome(code == 0, output, error)
 
     def s3(self, method: str, target: str, body: str = "", headers: dict[str, str] | None = None) -> Outcome:
         response = self.key.send(Request(method, target, body, headers or {}))
@@ -87,14 +79,15 @@ class Site:
 class Deployment:
     def __init__(self, stack: ExitStack, scratch: Path) -> None:
         self._stack = stack
+        self._run = stack.enter_context(command_runner(str(scratch)))
         self._spare: Site | None = None
         self.scratch = scratch
-        self.main = Site(stack)
+        self.main = Site(stack, self._run)
 
     def empty_spare(self) -> Site:
         """Return the second cluster, without anything that an earlier step has copied to it."""
         if self._spare is None:
-            self._spare = Site(self._stack)
+            self._spare = Site(self._stack, self._run)
         else:
             self._spare.reset()
         return self._spare
@@ -115,6 +108,4 @@ class Deployment:
 def deploy() -> Iterator[Deployment]:
     with ExitStack() as stack:
         scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="exposure-"))
-        # The commands must not use the saved connections and sessions of the user.
-        stack.enter_context(mock.patch.dict(os.environ, XDG_STATE_HOME=scratch, XDG_CONFIG_HOME=scratch))
         yield Deployment(stack, Path(scratch))

@@ -37,6 +37,6 @@ def statements_in(document: str) -> list[JsonStatement]:
 def is_for_prefix(statement: JsonStatement, bucket: str, prefix: str) -> bool:
     """Return True if a statement allows reading or listing exactly this prefix."""
     if "s3:GetObject" in statement["Action"]:
-        return statement["Resource"] == [f"{_ARN}{bucket[1:]}/{prefix}*"]
+        return f"{_ARN}{bucket[1:]}/{prefix}*" in statement["Resource"]
     listed = statement.get("Condition", {}).get("StringLike", {}).get("s3:prefix", ["*"])
     return listed == [f"{prefix}*"]

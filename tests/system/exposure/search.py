@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import shlex
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -39,17 +40,23 @@ class Scope:
 
 @dataclass
 class Result:
-    """The seed of an episode determines its steps, whichever episodes have run before."""
+    """The seed and the scope of an episode determine its steps, whichever episodes have run before."""
 
     seed: int
+    scope: Scope
     steps: list[Action] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     """The steps that had an effect, by variant."""
+    possible: set[str] = field(default_factory=set)
+    """The variants that could have been chosen."""
     difference: Difference | None = None
 
     def __str__(self) -> str:
         lines = [f"{number:3} {step}" for number, step in enumerate(self.steps, 1)]
-        return "\n".join([f"episode with --seed {self.seed}:", *lines, str(self.difference or "no difference")])
+        command = ["python", "-m", "tests.system.exposure", "--seed", str(self.seed)]
+        if self.scope.actions:
+            command += ["--only", *self.scope.actions]
+        return "\n".join([shlex.join(command), *lines, str(self.difference or "no difference")])
 
 
 def _first_steps(episode: Episode) -> Iterator[Action]:
@@ -61,9 +68,10 @@ def _first_steps(episode: Episode) -> Iterator[Action]:
     yield Upload(f"{right}/e/x", None)
 
 
-def _random_steps(episode: Episode, chance: random.Random, scope: Scope) -> Iterator[Action]:
+def _random_steps(episode: Episode, result: Result) -> Iterator[Action]:
     """Choose an action by its weight, then one of its variants, and then its arguments."""
-    selected = scope.actions or [name for name in ACTIONS if chance.random() < _SHARE_OF_ACTIONS]
+    chance = random.Random(result.seed)
+    selected = result.scope.actions or [name for name in ACTIONS if chance.random() < _SHARE_OF_ACTIONS]
     actions = [action for name, action in ACTIONS.items() if any(one.partition(":")[0] == name for one in selected)]
     for _ in range(STEPS_PER_EPISODE):
         possible = {}
@@ -71,6 +79,7 @@ def _random_steps(episode: Episode, chance: random.Random, scope: Scope) -> Iter
             steps = [one for one in action.candidates(episode) if {action.__name__, one.variant} & set(selected)]
             if steps:
                 possible[action] = steps
+                result.possible.update(step.variant for step in steps)
         if not possible:
             return
         (action,) = chance.choices(list(possible), [one.weight for one in possible])
@@ -81,13 +90,13 @@ def _random_steps(episode: Episode, chance: random.Random, scope: Scope) -> Iter
 def run_episode(deployment: Deployment, seed: int, scope: Scope) -> Result:
     """Stop at the first difference, after which the model no longer describes the cluster."""
     episode = Episode(deployment, seed)
-    result = Result(seed)
+    result = Result(seed, scope)
     try:
         for step in _first_steps(episode):
             result.steps.append(step)
             step.apply(episode)
             episode.finish_step()
-        for step in _random_steps(episode, random.Random(seed), scope):
+        for step in _random_steps(episode, result):
             result.steps.append(step)
             try:
                 step.apply(episode)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from itertools import count
 
 import pytest
 
@@ -14,19 +13,45 @@ from tests.system.exposure.search import Scope, run_episode
 
 pytestmark = pytest.mark.cluster
 
-_EPISODES_MAX = 100
+_EPISODES_MAX = 50
+_ALWAYS = ("Upload:put", "CreateShare", "CreateBucket:new")
+_PREREQUISITES = {
+    "DeleteLatestVersion": "EnableVersioning",
+    "Import": "DeleteBucket",
+    "MoveBack": "Move",
+    "RestoreBucket": "CreateBackup DeleteBucket",
+    "RestoreCluster": "CreateBackup",
+    "RestoreFromTrash": "Delete DeleteBucket",
+    "Undo": "Write",
+    "UpdateStandby": "StartStandby",
+    "Write": "DeleteBucket",
+    "WriteBackPolicy": "PutPolicy",
+}
+
+
+def action_of(variant: str) -> str:
+    return variant.partition(":")[0]
+
+
+def scope_for(missing: set[str]) -> Scope:
+    needed = {name for variant in missing for name in _PREREQUISITES.get(action_of(variant), "").split()}
+    return Scope(sorted({*missing, *needed, *_ALWAYS}))
 
 
 def test_every_action_matches_the_model() -> None:
+    """Later episodes concentrate on the actions and variants that have had no effect yet."""
     first_seed = choose_seed()
     counts = Counter[str]()
+    possible = set[str]()
+    missing = set(ACTIONS)
     with deploy() as deployment:
-        for seed in count(first_seed):
-            result = run_episode(deployment, seed, Scope())
+        for seed in range(first_seed, first_seed + _EPISODES_MAX):
+            result = run_episode(deployment, seed, scope_for(missing))
             assert result.difference is None, str(result)
             counts += result.counts
-            missing = ACTIONS.keys() - {variant.partition(":")[0] for variant in counts}
+            possible |= result.possible
+            missing = (possible - counts.keys()) | (ACTIONS.keys() - set(map(action_of, counts)))
+            print(f"after seed {seed}, {counts.total()} steps have had an effect, but not {sorted(missing)}")
             if not missing:
                 break
-            assert seed - first_seed < _EPISODES_MAX, f"these actions never had an effect: {missing}"
-    print(f"{seed - first_seed + 1} episodes: {dict(counts)}")
+    assert missing == set()

@@ -181,12 +181,14 @@ def test_mc_ends_a_share_or_fails(run: Shell, fs: Client, bucket: Bucket, kind: 
         run("mc anonymous set download r/$BUCKET/site/")
         by_policy = {"site/a"}
 
-    prefix = {"directory": "/drafts/", "file": "/top"}.get(kind.split()[0], "")
-    result = json.loads(run(f"mc anonymous set --json none r/$BUCKET{prefix} || true"))
+    target = path if path.startswith(f"/{bucket.name}/") else f"/{bucket.name}"
+    if kind == "directory":  # with the slash, which mc needs to find the share's statement
+        target += "/"
+    result = json.loads(run(f"mc anonymous set --json none r{target} || true"))
     if result["status"] == "success":
         assert bucket.readable() == by_policy
     else:
         assert "raftfs " in result["error"]["cause"]["message"], "the error names the command that ends the share"
         assert bucket.readable() == keys | by_policy
-    if kind == "bucket":
-        assert result["status"] == "success", f"the ACL of {path} is what mc calls download"
+    if kind in ("bucket", "directory"):
+        assert result["status"] == "success", "mc has removed the share's statement"

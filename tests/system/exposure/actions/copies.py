@@ -29,7 +29,8 @@ class Import(Action):
     @classmethod
     def candidates(cls, episode: Episode) -> Iterator[Self]:
         statements = (None, Statement("d/", lists=True))
-        return (cls(*values) for values in product(episode.unused_names, (False, True), (False, True), statements))
+        if ROOT not in episode.model.shares:  # the command would reject that
+            yield from (cls(*one) for one in product(episode.unused_names, (False, True), (False, True), statements))
 
     def apply(self, episode: Episode) -> None:
         model = episode.model

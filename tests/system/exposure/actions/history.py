@@ -5,16 +5,16 @@ They may fail or stop halfway, for example at a conflict. The model therefore lo
 
 from __future__ import annotations
 
-import re
 from abc import abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product
 from typing import ClassVar, Self
+from xml.etree import ElementTree
 
 from tests.system.exposure.actions.base import Action, NoEffect
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import ROOT, is_bucket
+from tests.system.exposure.model import ROOT, bucket_of, is_bucket, key_of
 
 _STEPS_BACK_MAX = 8
 
@@ -141,13 +141,12 @@ class DeleteLatestVersion(_Restore):
         yield from (cls(path, "s3") for path in episode.file_targets() if path in existed)
 
     def restore(self, episode: Episode) -> None:
-        site = episode.site
         if self.via == "command":
-            site.command("history", "delete", self.path, "--revision", str(episode.entries[self.path].revision))
+            revision = str(episode.entries[self.path].revision)
+            episode.site.command("history", "delete", self.path, "--revision", revision)
             return
-        _, bucket, key = self.path.split("/", 2)
-        versions = site.s3("GET", f"/{bucket}?versions")
+        versions = episode.site.s3("GET", f"{bucket_of(self.path)}?versions")
         versions.expect()
-        latest = re.search(rf"<Key>{key}</Key><VersionId>([^<]+)</VersionId><IsLatest>true", versions.output)
-        if latest is not None:
-            site.s3("DELETE", f"{self.path}?versionId={latest[1]}").expect()
+        for one in ElementTree.fromstring(versions.output):
+            if one.findtext("{*}Key") == key_of(self.path) and one.findtext("{*}IsLatest") == "true":
+                episode.site.s3("DELETE", f"{self.path}?versionId={one.findtext('{*}VersionId')}").expect()

@@ -12,7 +12,7 @@ from tests.system.exposure.actions.base import Action, NoEffect
 from tests.system.exposure.deployment import Outcome
 from tests.system.exposure.documents import JsonStatement
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import ROOT, Statement
+from tests.system.exposure.model import ROOT, Statement, is_within
 
 _PREFIXES = ("", "d/", "e/")
 STATEMENTS = [Statement(prefix, lists) for prefix in _PREFIXES for lists in (False, True)]
@@ -28,7 +28,19 @@ def _read(episode: Episode, bucket: str, client: str) -> list[JsonStatement]:
 
 
 def _write(episode: Episode, bucket: str, client: str, statements: list[JsonStatement]) -> Outcome:
-    return episode.site.s3("PUT", f"{bucket}?policy", documents.policy_document(statements), _CLIENTS[client])
+    outcome = episode.site.s3("PUT", f"{bucket}?policy", documents.policy_document(statements), _CLIENTS[client])
+    if client == "minio":
+        _allow_end_of_unseen_shares(episode, bucket)
+    return outcome
+
+
+def _allow_end_of_unseen_shares(episode: Episode, bucket: str) -> None:
+    """The policy does not show a suspended share, so a client that writes it back may end that share."""
+    model = episode.model
+    stored = {one.path for one in episode.site.fs.shares.list() if one.type == "public" and not one.policy}
+    for share in list(model.shares.values()):
+        if share.path == bucket and model.is_suspended(share, bucket) and share.path not in stored:
+            del model.shares[share.path]
 
 
 def _delete(episode: Episode, bucket: str, client: str) -> None:
@@ -152,8 +164,11 @@ class RemoveFromPolicy(Action):
         if not remaining:
             _delete(episode, self.bucket, "minio")
             return
-        _write(episode, self.bucket, "minio", remaining).expect()
+        outcome = _write(episode, self.bucket, "minio", remaining)
         model.shares.pop(self._directory, None)
+        has_other_shares = any(is_within(path, self.bucket) for path in model.shares)
+        if not (has_other_shares and outcome.error == "InvalidBucketState"):  # which says that they remain
+            outcome.expect()
         kept = {one for one in model.policies.pop(self.bucket, ()) if one.prefix != self.prefix}
         if kept:
             model.policies[self.bucket] = kept

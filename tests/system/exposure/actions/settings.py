@@ -70,9 +70,8 @@ class SetBlock(Action):
             return episode.site.s3("DELETE", target)
         names = [name.title().replace("_", "") for name in self.settings]
         body = "".join(f"<{name}>true</{name}>" for name in names)
-        return episode.site.s3(
-            "PUT", target, f"<PublicAccessBlockConfiguration>{body}</PublicAccessBlockConfiguration>"
-        )
+        document = f"<PublicAccessBlockConfiguration>{body}</PublicAccessBlockConfiguration>"
+        return episode.site.s3("PUT", target, document)
 
 
 @dataclass(frozen=True)
