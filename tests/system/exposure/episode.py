@@ -84,6 +84,12 @@ class Episode:
     def has_stored_shares(self, bucket: str) -> bool:
         return any(is_within(share.path, bucket) for share in self.site.fs.shares.list())
 
+    def allow_end_of_share(self, path: str) -> None:
+        """Where the rules leave it open whether a public share ends, follow the cluster."""
+        stored = {one.path for one in self.site.fs.shares.list() if one.type == "public" and not one.policy}
+        if path not in stored:
+            self.model.shares.pop(path, None)
+
     def clean_up(self) -> None:
         """Leave the cluster empty, also after a difference, when the model no longer describes it."""
         fs = self.site.fs

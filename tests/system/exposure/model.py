@@ -173,6 +173,12 @@ class Model:
         self.acls.discard(path)
         self.shares.pop(path, None)
 
+    def upload_as_private(self, path: str) -> None:
+        """Unlike PutObjectAcl, an upload has to end only a share that is in effect as an ACL."""
+        share = self.shares.get(path)
+        if share is not None and share.counts_as_acl and not self.is_suspended(share, path):
+            del self.shares[path]
+
     def delete_shares(self, path: str) -> None:
         """End everything that belongs to exactly this path."""
         self.make_private(path)

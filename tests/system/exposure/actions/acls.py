@@ -113,7 +113,8 @@ def _record_write(episode: Episode, path: str, acl: str | None) -> None:
     if acl == PUBLIC:
         episode.model.acls.add(path)
     elif acl == PRIVATE:
-        episode.model.make_private(path)
+        episode.model.upload_as_private(path)
+        episode.allow_end_of_share(path)
 
 
 @dataclass(frozen=True)

@@ -29,18 +29,10 @@ def _read(episode: Episode, bucket: str, client: str) -> list[JsonStatement]:
 
 def _write(episode: Episode, bucket: str, client: str, statements: list[JsonStatement]) -> Outcome:
     outcome = episode.site.s3("PUT", f"{bucket}?policy", documents.policy_document(statements), _CLIENTS[client])
-    if client == "minio":
-        _allow_end_of_unseen_shares(episode, bucket)
+    share = episode.model.shares.get(bucket)
+    if client == "minio" and share is not None and episode.model.is_suspended(share, bucket):
+        episode.allow_end_of_share(bucket)  # the policy has not shown it, so its statement is missing
     return outcome
-
-
-def _allow_end_of_unseen_shares(episode: Episode, bucket: str) -> None:
-    """The policy does not show a suspended share, so a client that writes it back may end that share."""
-    model = episode.model
-    stored = {one.path for one in episode.site.fs.shares.list() if one.type == "public" and not one.policy}
-    for share in list(model.shares.values()):
-        if share.path == bucket and model.is_suspended(share, bucket) and share.path not in stored:
-            del model.shares[share.path]
 
 
 def _delete(episode: Episode, bucket: str, client: str) -> None:
