@@ -12,7 +12,7 @@ from tests.system.exposure.actions.base import Action, NoEffect
 from tests.system.exposure.deployment import Outcome
 from tests.system.exposure.documents import JsonStatement
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import ROOT, Statement
+from tests.system.exposure.model import ROOT, Statement, is_within
 
 _PREFIXES = ("", "d/", "e/")
 STATEMENTS = [Statement(prefix, lists) for prefix in _PREFIXES for lists in (False, True)]
@@ -28,7 +28,11 @@ def _read(episode: Episode, bucket: str, client: str) -> list[JsonStatement]:
 
 
 def _write(episode: Episode, bucket: str, client: str, statements: list[JsonStatement]) -> Outcome:
-    return episode.site.s3("PUT", f"{bucket}?policy", documents.policy_document(statements), _CLIENTS[client])
+    outcome = episode.site.s3("PUT", f"{bucket}?policy", documents.policy_document(statements), _CLIENTS[client])
+    share = episode.model.shares.get(bucket)
+    if client == "minio" and share is not None and episode.model.is_suspended(share, bucket):
+        episode.allow_end_of_share(bucket)  # the policy has not shown it, so its statement is missing
+    return outcome
 
 
 def _delete(episode: Episode, bucket: str, client: str) -> None:
@@ -152,8 +156,11 @@ class RemoveFromPolicy(Action):
         if not remaining:
             _delete(episode, self.bucket, "minio")
             return
-        _write(episode, self.bucket, "minio", remaining).expect()
+        outcome = _write(episode, self.bucket, "minio", remaining)
         model.shares.pop(self._directory, None)
+        has_other_shares = any(is_within(path, self.bucket) for path in model.shares)
+        if not (has_other_shares and outcome.error == "InvalidBucketState"):  # which says that they remain
+            outcome.expect()
         kept = {one for one in model.policies.pop(self.bucket, ()) if one.prefix != self.prefix}
         if kept:
             model.policies[self.bucket] = kept
