@@ -431,7 +431,7 @@ BY_NAME: Final[dict[str, Callable[[Session], Workload]]] = {
     "transactions": partial(Transactions, clients=1, writes=10),
     "concurrent transactions": partial(Transactions, clients=16, writes=70),
     "concurrent bulk deletes": partial(BulkDeletes, clients=16, keys=50, requests=96),
-    "scattered bulk deletes": partial(ScatteredDeletes, clients=1, keys=500, requests=1),
+    "scattered bulk deletes": partial(ScatteredDeletes, clients=1, keys=1000, requests=1),
     "directory renames": partial(DirectoryRenames, clients=1),
     "small multipart uploads": partial(MultipartUploads, size=_SMALL_BYTES),
     "large multipart uploads": partial(MultipartUploads, size=2 * _PART_BYTES),
