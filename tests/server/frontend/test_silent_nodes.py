@@ -15,19 +15,8 @@ from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 DATA = os.urandom(4_000_000)
 PAUSED_AT = 1000
-BODIES = pytest.mark.parametrize(
-    ("size", "has_length"),
-    [
-        pytest.param(300_000, True, id="copied"),
-        pytest.param(len(DATA), True, id="spliced"),
-        pytest.param(300_000, False, id="archive"),
-    ],
-)
-
-
-@pytest.fixture(autouse=True)
-def short_silence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "UPSTREAM_SILENCE_S_MAX", 1.0)
+BODIES = {"copied": (300_000, True), "spliced": (len(DATA), True), "archive": (300_000, False)}
+"""The size of each kind of body, and whether it has a Content-Length. Each test waits for the real limits."""
 
 
 class PausingNode(ScriptedNode):
@@ -73,35 +62,39 @@ async def download(open_frontend: OpenFrontend, node: ScriptedNode) -> bytes:
         return await response.read()
 
 
-@BODIES
-async def test_download_from_a_frozen_node_is_aborted(open_frontend: OpenFrontend, size: int, has_length: bool) -> None:
+async def assert_aborted(open_frontend: OpenFrontend, node: PausingNode) -> None:
     with pytest.raises(aiohttp.ClientPayloadError):
-        await download(open_frontend, PausingNode(size, has_length=has_length, freezes=True))
+        await download(open_frontend, node)
 
 
-async def test_short_download_from_a_frozen_node_is_an_error(open_frontend: OpenFrontend) -> None:
-    with pytest.raises(aiohttp.ClientResponseError, match="503"):
-        await download(open_frontend, PausingNode(2 * PAUSED_AT, has_length=True, freezes=True))
+async def test_downloads_from_a_frozen_node_are_aborted(open_frontend: OpenFrontend) -> None:
+    async def assert_short_one_fails() -> None:
+        with pytest.raises(aiohttp.ClientResponseError, match="503"):
+            await download(open_frontend, PausingNode(2 * PAUSED_AT, has_length=True, freezes=True))
+
+    nodes = [PausingNode(size, has_length=has_length, freezes=True) for size, has_length in BODIES.values()]
+    await asyncio.gather(assert_short_one_fails(), *(assert_aborted(open_frontend, node) for node in nodes))
 
 
-@BODIES
-async def test_download_waits_for_a_slow_disk(open_frontend: OpenFrontend, size: int, has_length: bool) -> None:
-    node = PausingNode(size, has_length=has_length, probes=6)  # four fit into the silence limit
-    assert await download(open_frontend, node) == DATA[:size]
+@pytest.mark.deep
+async def test_downloads_wait_for_a_slow_disk(open_frontend: OpenFrontend) -> None:
+    probes = 6  # four fit into the silence limit
+    nodes = [PausingNode(size, has_length=has_length, probes=probes) for size, has_length in BODIES.values()]
+    bodies = await asyncio.gather(*(download(open_frontend, node) for node in nodes))
+    assert bodies == [DATA[:size] for size, _ in BODIES.values()]
 
 
-async def test_download_from_a_hanging_disk_is_aborted(
-    open_frontend: OpenFrontend, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(limits, "RESPONSE_IDLE_S_MAX", 2.0)
-    with pytest.raises(aiohttp.ClientPayloadError):
-        await download(open_frontend, PausingNode(len(DATA), has_length=True))
+@pytest.mark.deep
+@pytest.mark.timeout(2 * limits.RESPONSE_IDLE_S_MAX)
+async def test_download_from_a_hanging_disk_is_aborted(open_frontend: OpenFrontend) -> None:
+    await assert_aborted(open_frontend, PausingNode(len(DATA), has_length=True))
 
 
+@pytest.mark.deep
 async def test_paused_client_is_not_taken_for_a_silent_node(url: str, http: aiohttp.ClientSession) -> None:
     data = DATA * 8  # more than all socket buffers hold
     async with http.put(f"{url}/v1/files/f", data=io.BytesIO(data)) as response:
         assert response.status == 201
     async with http.get(f"{url}/v1/files/f") as response:
-        await asyncio.sleep(2 * limits.UPSTREAM_SILENCE_S_MAX)
+        await asyncio.sleep(limits.UPSTREAM_SILENCE_S_MAX + 5)
         assert await response.read() == data
