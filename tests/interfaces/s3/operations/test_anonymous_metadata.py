@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -12,10 +13,16 @@ from raftfs import Client
 from raftfs.common.http import header_names
 from raftfs.common.net.tokens import public_share_name
 from raftfs.common.protocol import key_listing
-from tests.interfaces.s3.conftest import Endpoint
+from tests.interfaces.s3.conftest import Endpoint, run_endpoint
 from tests.interfaces.s3.operations.access_documents import policy
 
 ORIGIN = "https://hidden.example"
+
+
+@pytest.fixture(scope="module")
+def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+    """Its own, because the block of another test's bucket would keep a public root from being listed."""
+    yield from run_endpoint(tmp_path_factory)
 
 
 @pytest.fixture
