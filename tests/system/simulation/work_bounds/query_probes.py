@@ -20,7 +20,6 @@ from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.history.holding import find_entry_of_hold
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.locking.leases import find_lease
-from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
 from raftfs.server.state.reads.access import (
     is_share_valid,
@@ -29,6 +28,8 @@ from raftfs.server.state.reads.access import (
     read_cors_origins,
     read_personal_tokens,
     read_public_shares,
+    read_public_shares_below,
+    read_public_shares_of,
     read_s3_secret,
     read_share,
     read_shares_of_token,
@@ -55,6 +56,7 @@ from raftfs.server.state.reads.standby import (
     read_replicated_objects,
     read_standby_marker,
 )
+from raftfs.server.state.reads.suspensions import read_flag_suspension, read_share_suspension
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 from raftfs.server.state.tables.idempotency import load_stored_result
@@ -84,7 +86,7 @@ def probe_queries(store: MeteredStore) -> None:
     store.query("read_share", lambda reader: reader.run_query(read_share, name="000001"))
     share = store.reader.run_query(read_share, name="000001")
     assert share is not None
-    store.query("is_share_suspended", lambda reader: reader.run_query(is_share_suspended, share, "/wide", True))
+    store.query("share_suspension", lambda reader: reader.run_query(read_share_suspension, share, "/wide", True))
     person = Person("sso", "000001")
     store.query(
         "read_personal_tokens",
@@ -131,7 +133,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (may_have_versions, "/bucket/jobs/unused"),
         (find_object_lock_configuration, "/locked/hot"),
         (is_chunk_referenced, digest(1)),
-        (are_public_versions_suspended, "/bucket/hot"),
+        (read_flag_suspension, "/bucket/hot"),
         (load_authors, [revision]),
         (load_lifecycle, "/b000000"),
     ]
@@ -178,6 +180,8 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (find_access_policy, "000001"),
         (is_share_valid, store.reader.run_query(read_share, name="000001"), now_ms),
         (read_public_shares, "/wide/000001", now_ms),
+        (read_public_shares_of, "/wide/000001", now_ms),
+        (read_public_shares_below, "/wide", now_ms),
         (read_bucket_policy_shares, "/wide", now_ms),
         (read_shares_of_token, "000001"),
         (find_lease, "000001", now_ms),
