@@ -15,13 +15,14 @@ from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.file_parts import FilePart, LocalPart, MemoryPart
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.workers import per_worker
-from raftfs.errors import Overloaded
+from raftfs.errors import ChunkUnavailable, Overloaded
 from raftfs.server.service.files.spilled_patches import SpilledPatches
 from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ChunkRef, Patch
 from raftfs.server.state.tables.patches import apply_patches
 from raftfs.server.state.tables.pieces import ContentPiece
 
+_PIECE_WAIT_S_MAX: Final = 1800.0  # as long as clients wait for a chunk that crosses a slow link between members
 _BLOCK_BYTES: Final = limits.SLOW_CLIENT_BLOCK_BYTES
 
 
@@ -99,7 +100,9 @@ class PieceReader:
         replicas: ChunkSource,
         memory: DownloadMemoryLimits,
         release_patch_memory: Callable[[], None],
+        wait_s_max: float = _PIECE_WAIT_S_MAX,
     ) -> None:
+        self._wait_s_max = wait_s_max
         self._parts = parts  # what has not been delivered yet
         self._replicas = replicas
         self._memory = memory
@@ -144,13 +147,11 @@ class PieceReader:
             if self._memory.patches.used > limits.READ_PATCH_BYTES_MAX // 2:
                 self._spill_patches()
             size = limits.WRITE_SLICE_BYTES if pace.is_fast else _BLOCK_BYTES
-            piece: bytes | LocalPart
-            if not pace.is_slow and self._try_hold_first_chunk(is_fast=pace.is_fast, zero_copy=may_lend):
-                # A client that may still prove slow must not take the read-ahead memory from others.
-                read_ahead = pace.is_fast or self._memory.current_chunks.used <= limits.CHUNK_BYTES
-                piece = await self._cut_held_chunk(size, zero_copy=zero_copy, may_lend=may_lend, read_ahead=read_ahead)
-            else:
-                piece = await self._read_block(size)
+            try:
+                async with asyncio.timeout(self._wait_s_max):
+                    piece = await self._read_for_client(pace, size, zero_copy=zero_copy, may_lend=may_lend)
+            except TimeoutError:
+                raise ChunkUnavailable("reading a chunk has timed out; this node's disk may be hanging") from None
             with pace.expecting(len(piece)):
                 yield piece
             delivered = len(piece) if isinstance(piece, bytes) else piece.sent_bytes
@@ -159,6 +160,15 @@ class PieceReader:
             pace.record(delivered)
             self._advance(delivered)
             may_lend = zero_copy
+
+    async def _read_for_client(
+        self, pace: ClientPace, size: int, *, zero_copy: bool, may_lend: bool
+    ) -> bytes | LocalPart:
+        if pace.is_slow or not self._try_hold_first_chunk(is_fast=pace.is_fast, zero_copy=may_lend):
+            return await self._read_block(size)
+        # A client that may still prove slow must not take the read-ahead memory from others.
+        read_ahead = pace.is_fast or self._memory.current_chunks.used <= limits.CHUNK_BYTES
+        return await self._cut_held_chunk(size, zero_copy=zero_copy, may_lend=may_lend, read_ahead=read_ahead)
 
     def _try_hold_first_chunk(self, *, is_fast: bool, zero_copy: bool) -> bool:
         part = self._parts[0]
