@@ -85,7 +85,8 @@ PARTS: dict[str, Callable[[], str]] = {
     "invariants of kept versions": partial(schema.render_invariants, kept_versions),
     "invariants of locked versions": partial(schema.render_invariants, locked_versions),
     "invariants of hidden versions": partial(schema.render_invariants, withheld_versions, forgotten),
-    **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
+    # The comparison with an earlier release is a check, so its figures are not published.
+    **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES if name != "release"},
     "summary of results": performance.render_summary,
     "busiest processes": performance.render_busiest,
     "upload ceiling": performance.render_upload_ceiling,
