@@ -247,7 +247,9 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
     if entry.object_lock:
         rows.append(("object lock", describe_lock(entry.object_lock)))
     rows += [(f"metadata {key}", value) for key, value in sorted(entry.metadata.items())]
-    shown = entry if access is None else entry.model_dump() | {"public_sources": access.sources}
+    shown = entry.model_dump()
+    if access is not None and access.sources:
+        shown["public_sources"] = access.sources
     output.result(shown, *output.align_columns(rows))
 
 
