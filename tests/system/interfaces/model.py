@@ -149,7 +149,7 @@ class Model:
             self.published |= {(path, version.content)}
 
     def allowed_public_flags(self, path: str) -> tuple[bool, ...]:
-        """A public version that returns to its path is public again. The model knows only that it has that content."""
+        """A restore that replaces a public file with the same data keeps its flag. The model knows only the content."""
         version = self.files[path]
         if version in self.public_flags:
             return (self.public_flags[version],)
@@ -207,6 +207,8 @@ class Model:
         return [entry for entry in self.listed(path) if isinstance(entry, Version)]
 
     def _add(self, path: str, entry: HistoryEntry) -> None:
+        if (replaced := self.files.get(path)) in self.public_flags:
+            self.public_flags[replaced] = False  # also if it becomes current again
         self.histories[path] = (entry, *self.histories[path])
 
 
