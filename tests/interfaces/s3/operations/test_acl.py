@@ -150,9 +150,7 @@ def test_public_directory_key_exposes_only_itself(endpoint: Endpoint, s3: Any, e
     assert not endpoint.fs.stat(f"/{bucket}/photos").public
 
 
-def test_version_is_private_when_it_becomes_current_again(
-    endpoint: Endpoint, everybody: Any, bucket: str
-) -> None:
+def test_version_is_private_when_it_becomes_current_again(endpoint: Endpoint, everybody: Any, bucket: str) -> None:
     s3 = endpoint.client("acl-writer", endpoint.fs.admin.tokens.create("acl-writer", [f"writer:/{bucket}"], s3=True))
     target = {"Bucket": bucket, "Key": "k"}
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
