@@ -81,6 +81,8 @@ async def send_cold(cluster: ColdCluster, rows: Iterable[tuple[str, Row]], url: 
             response = await http.send(method, target, body, token=caller.token, headers=row.headers, url=url)
         if response.status != (row.status if row.allowed(caller) else 403):
             wrong.append(f"{method} {row.target}: {response.status} {response.body[:200]!r}")
+        if (method, row.target) == ("PATCH", "/v1/cluster/settings"):
+            await cluster.run_job("garbage collection")  # or its commits would race with the next row's eviction
     assert not cluster.finder.waits + wrong, "\n".join(cluster.finder.waits + wrong)
 
 

@@ -180,6 +180,8 @@ async def test_read_fetches_missing_chunks_over_a_slow_link(tmp_path: Path) -> N
             await asyncio.gather(*(client.write(f"/{number}", os.urandom(30_000)) for number in range(60)))
         cluster.network.limit(2 * MBIT, away)
         async with Node(config) as node, AsyncClient(node.url, direct=False) as client:
+            revision = await cluster.client.revision()
+            await until(lambda: node.service.reader.revision() >= revision)  # before that, it would forward the read
             assert await client.read("/large") == data
             await cluster.client.admin.cluster.wait()
             assert node.service.replicas.counters.fetched_bytes == len(data)
