@@ -27,6 +27,8 @@ need jar default-jdk-headless
 need litmus litmus
 need mkfs.btrfs btrfs-progs
 need mkfs.ext4 e2fsprogs
+need mkfs.xfs xfsprogs
+need mksquashfs squashfs-tools
 need mount mount
 need mount.davfs davfs2
 need nft nftables
