@@ -83,12 +83,12 @@ class StoreCleaner:
         if settings.other != empty.other or listing.next is not None or uploads.next is not None:
             return False
         configuration = settings.configuration
+        if configuration.get("links") or configuration.get("public_shares"):
+            await _delete_shares(client)  # first, because removing a bucket ends its shares too
         deletions: list[Awaitable[object]] = [_remove_entries(client, listing.entries)]
         deletions += [client.leases.release(lease.name) for lease in leases]  # which ends their locks
         deletions += [client.delete_upload(upload.name) for upload in uploads.uploads]
         deletions += [client.snapshots.delete(snapshot["name"]) for snapshot in configuration.get("snapshots", ())]
-        if configuration.get("links") or configuration.get("public_shares"):
-            deletions.append(_delete_shares(client))
         if any(quota["path"] == paths.ROOT for quota in configuration.get("quotas", ())):
             deletions.append(client.admin.quotas.set(paths.ROOT))  # the others end with their directories
         await _gather(deletions)
