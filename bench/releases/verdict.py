@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import statistics
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -58,7 +59,9 @@ class Comparison:
         for _ in range(1 + REPETITIONS_MAX):
             for _ in range(count):
                 self.rounds.append(next_round(len(self.rounds)))
-            if not self.regressions() or self._is_unanimous():
+            if self._is_unanimous():
+                return
+            if not self.regressions() and not self._has_lower_median_rate():
                 return
 
     def regressions(self) -> list[str]:
@@ -67,6 +70,12 @@ class Comparison:
         known = {kind for one in self.rounds for kind in one.baseline.errors}
         seen = {kind for one in self.rounds for kind in one.candidate.errors}
         return worse + [f"new error ({kind})" for kind in sorted(seen - known)]
+
+    def _has_lower_median_rate(self) -> bool:
+        """If the rates vary widely, a few rounds can hide a loss that their medians show."""
+        baseline = statistics.median(one.baseline.rate for one in self.rounds)
+        candidate = statistics.median(one.candidate.rate for one in self.rounds)
+        return candidate < (1 - TOLERANCE) * baseline
 
     def _is_unanimous(self) -> bool:
         return len(self.rounds) >= _UNANIMOUS_ROUNDS_MIN and len(self.rounds) in self._count_worse_rounds().values()

@@ -72,6 +72,13 @@ def test_row_that_is_worse_in_most_rounds_fails_after_all_repetitions() -> None:
     assert compare(lambda number: Round(USUAL, SLOW if number % 3 else USUAL)) == (["rate"], 12)
 
 
+def test_row_is_repeated_if_only_its_medians_look_worse() -> None:
+    very_slow = replace(USUAL, elapsed_s=3.0)
+    first = [Round(USUAL, USUAL), Round(USUAL, very_slow), Round(very_slow, very_slow)]
+    assert compare(lambda number: first[number] if number < 3 else Round(USUAL, very_slow)) == (["rate"], 12)
+    assert compare(lambda number: first[number] if number < 3 else Round(USUAL, USUAL)) == ([], 6)
+
+
 def test_one_new_error_fails_unless_the_baseline_has_it_too() -> None:
     def rounds(baseline: Turn) -> Callable[[int], Round]:
         return lambda number: Round(baseline if number == 4 else USUAL, CUT_OFF if number == 0 else USUAL)
