@@ -69,11 +69,13 @@ class SlowLeaderMonitor:
 
     async def announce_choice(self, leader: str) -> None:
         """Tell ``leader`` that an operator has chosen it. Release 0.6 and older ones reject the request."""
-        with suppress(RaftfsError):
-            if leader == self._cluster.node_id:
-                await self._accept_disk()
-            else:
-                await self._transport.request(leader, "leader.chosen", b"", timeout_s=limits.SPACE_HAND_OVER_S_MAX)
+        if leader == self._cluster.node_id:
+            await self._accept_disk()
+            return
+        try:
+            await self._transport.request(leader, "leader.chosen", b"", timeout_s=limits.SPACE_HAND_OVER_S_MAX)
+        except RaftfsError as error:  # the transfer itself has succeeded
+            log.info("%s leads now, but may give that up if its disk is slow: notifying it failed: %s", leader, error)
 
     async def _on_chosen(self, peer: str, payload: memoryview) -> bytes:
         await self._accept_disk()
