@@ -70,11 +70,11 @@ class PublicTally:
 
     def count(self, entry: Entry) -> bool:
         """Return True if the entry is public. Without sources, as in a listing of the past, its ACL decides."""
-        from raftfs.models.public_access import PublicEntry
+        from raftfs.models.public_access import PublicEntry, in_effect
 
         if not isinstance(entry, PublicEntry):
             return entry.public
-        effective = [source for source in entry.public_sources if not source.is_suspended]
+        effective = in_effect(entry.public_sources)
         state = "public through" if effective else "not listed, because suspended:"
         for source in effective or entry.public_sources:
             name = "their own ACL public-read" if source.name is None else source.describe()
