@@ -84,7 +84,7 @@ class ObjectReferences:
 
     def _add_chunk(self, chunk: BackupChunk, path: str) -> None:
         self._db.execute(
-            "INSERT INTO object VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET end = max(end, excluded.end)",
+            "INSERT INTO object VALUES (?, ?, ?, 0) ON CONFLICT (digest) DO UPDATE SET end = max(end, excluded.end)",
             (chunk.object_digest, chunk.offset + chunk.length, path),
         )
         if chunk.bundle:

@@ -96,7 +96,7 @@ class Quotas:
         self.end_entry()
         self._db.executemany(
             "INSERT INTO below (inode, files, bytes) VALUES (?, ?, ?)"
-            " ON CONFLICT DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
+            " ON CONFLICT (inode) DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
             [(inode, *amount) for inode, amount in self._changes.items() if inode in self._changed_by_entries],
         )
         self._changes.clear()

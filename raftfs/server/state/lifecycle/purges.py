@@ -35,7 +35,7 @@ def record_purge(db: sqlite3.Connection, path: str, author: Author, revision: in
     )
     db.execute(
         "INSERT INTO rule_purge VALUES (:path, :author, :revision, :revision)"
-        " ON CONFLICT DO UPDATE SET last = :revision",
+        " ON CONFLICT (path, author) DO UPDATE SET last = :revision",
         {"path": path, "author": _encode(author), "revision": revision},
     )
 

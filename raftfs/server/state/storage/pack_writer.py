@@ -203,7 +203,7 @@ class PackWriter(PackReader):
             if pack.records:
                 self._append_to_pack_file(pack, b"".join(pack.records))
                 self._db.execute(
-                    "INSERT INTO pack VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
+                    "INSERT INTO pack VALUES (?, ?, ?, ?, ?) ON CONFLICT (number) DO UPDATE SET"
                     " size = excluded.size, synced = excluded.synced, crc = excluded.crc, live = live + excluded.live",
                     (pack.number, pack.size, pack.synced, pack.crc, self._live_deltas.pop(pack.number, 0)),
                 )

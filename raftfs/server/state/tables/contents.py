@@ -60,7 +60,8 @@ class ContentRefCounts:
         """Add a reference to a content. Does nothing for None, which stands for a directory."""
         if content is not None:
             self._db.execute(
-                "INSERT INTO content_share VALUES (?, 1) ON CONFLICT DO UPDATE SET more = more + 1", (content,)
+                "INSERT INTO content_share VALUES (?, 1) ON CONFLICT (content) DO UPDATE SET more = more + 1",
+                (content,),
             )
 
     def release(self, content: int | None) -> None:

@@ -46,7 +46,7 @@ def store_names_changed(db: sqlite3.Connection, changes: Iterable[tuple[int, int
     """Store the inode of each directory with the revision and the time of its last change of names."""
     db.executemany(
         "INSERT INTO below VALUES (?, 0, 0, ?, ?)"
-        " ON CONFLICT DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
+        " ON CONFLICT (inode) DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
         changes,
     )
 

@@ -69,7 +69,8 @@ def add_forgotten_version(
 ) -> None:
     db.execute(
         "INSERT INTO forgotten VALUES (:path, :revision, :inode, :until, :back, :since)"
-        " ON CONFLICT DO UPDATE SET until = max(until, :until), back = max(back, :back), since = max(since, :since)",
+        " ON CONFLICT (path, revision, inode) DO UPDATE"
+        " SET until = max(until, :until), back = max(back, :back), since = max(since, :since)",
         {"path": path, "revision": revision, "inode": inode, "until": until, "back": reinstated_at, "since": since},
     )
 

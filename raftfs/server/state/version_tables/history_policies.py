@@ -84,7 +84,8 @@ class HistoryPolicies:
     def store(self, stored: StoredHistoryPolicy) -> None:
         row = (stored.path, stored.policy.age_s, stored.policy.versions, stored.ended_ms)
         self._db.execute(
-            "INSERT INTO history_policy (path, age_s, versions, ended_ms) VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE"
+            "INSERT INTO history_policy (path, age_s, versions, ended_ms) VALUES (?, ?, ?, ?)"
+            " ON CONFLICT (path) DO UPDATE"
             " SET age_s = excluded.age_s, versions = excluded.versions, ended_ms = excluded.ended_ms",
             row,
         )

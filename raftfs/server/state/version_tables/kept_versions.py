@@ -219,7 +219,7 @@ def _count_row(db: sqlite3.Connection, row: KeptRow, sign: int) -> None:
     directories = list(paths.ancestors(row.path))
     db.executemany(
         "INSERT INTO kept_below VALUES (?, ?, ?)"
-        " ON CONFLICT DO UPDATE SET versions = versions + excluded.versions, bytes = bytes + excluded.bytes",
+        " ON CONFLICT (path) DO UPDATE SET versions = versions + excluded.versions, bytes = bytes + excluded.bytes",
         [(directory, sign, sign * row.version.size) for directory in directories],
     )
     if sign < 0:
