@@ -19,6 +19,7 @@ from raftfs.common.disk.permissions import describe_permission_error, describe_u
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError, CorruptData
 from raftfs.server.consensus import TermFile
+from raftfs.server.state.storage.sqlite_library import check_sqlite_library
 
 if TYPE_CHECKING:
     from raftfs.config import NodeConfig
@@ -57,8 +58,9 @@ class _StoredIdentity(Identity, frozen=True):
 
 
 def lock(data_dir: Path) -> int:
-    """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use, or if this
-    user lacks permissions for it."""
+    """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use, if this
+    user lacks permissions for it, or if this Python's SQLite is unsupported."""
+    check_sqlite_library()  # here, because a node and every offline tool lock the directory before they change it
     try:
         if not (data_dir / _IDENTITY_FILE).exists():
             fsync.make_directory(data_dir)  # its contents are durable only if its own entry is

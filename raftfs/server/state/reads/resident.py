@@ -6,7 +6,6 @@ them directly. Whatever grows with the number of files needs ``when_cached``, or
 
 from __future__ import annotations
 
-import sqlite3
 from typing import Final
 
 from raftfs import limits
@@ -27,8 +26,6 @@ RESIDENT_TABLES: Final = (
 
 def read_resident_state(db: ReadConnection) -> None:
     """Read every page that should be resident. A larger table than RESIDENT_ROWS_MAX is left to the page cache."""
-    if sqlite3.sqlite_version_info < (3, 33):  # it would check the whole database for each table
-        return
     existing = {name for (name,) in db.execute("SELECT name FROM sqlite_master WHERE sql IS NOT NULL")}
     for table in RESIDENT_TABLES:
         if table in existing and not db.has_row(f"SELECT 1 FROM {table} LIMIT 1 OFFSET ?", limits.RESIDENT_ROWS_MAX):
