@@ -46,7 +46,7 @@ _raw:
 """
 
 # As in pyproject.toml and docs/operations/first-cluster.md. Debian 12 has the oldest one; older ones were not tried.
-OLDEST, NEWEST = (2, 14), (2, 20)
+OLDEST, NEWEST = (2, 14), (2, 22)
 GROUPS = (
     "raftfs_nodes",
     "raftfs_frontends",

@@ -1,2 +1,2 @@
 ---
-requires_ansible: ">=2.14.0,<2.21"
+requires_ansible: ">=2.14.0,<2.23"
