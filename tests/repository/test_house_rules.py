@@ -387,7 +387,20 @@ def _are_old_server_errors(nodes: list[ast.expr | None]) -> bool:
     return all(node is not None and ast.unparse(node).removeprefix("errors.") in OLD_SERVER_ERRORS for node in nodes)
 
 
+def sessions_use_keepalive(source: SourceFile) -> Iterator[str]:
+    """A NAT forgets an idle connection of aiohttp's own connector, which a session uses unless it is given another."""
+    if not source.is_in(*PRODUCT) or source.name.startswith("raftfs/fault_injection/") or "aiohttp" not in source.text:
+        return
+    for node in source.nodes(ast.Call):
+        assert isinstance(node, ast.Call)
+        called = ast.unparse(node.func).removeprefix("aiohttp.")
+        has_connector = any(keyword.arg == "connector" for keyword in node.keywords)
+        if called == "TCPConnector" or (called == "ClientSession" and not has_connector):
+            yield f"{source.name}:{node.lineno}: use KeepaliveConnector"
+
+
 RULES: tuple[Rule, ...] = (
+    sessions_use_keepalive,
     one_module_owns_fsync,
     nothing_is_pickled,
     no_numbered_placeholders,
@@ -465,6 +478,8 @@ def _handler(errors: str, body: str) -> str:
 
 
 VIOLATIONS = [
+    (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession()\n"),
+    (sessions_use_keepalive, "cli/x.py", "aiohttp.ClientSession(connector=aiohttp.TCPConnector())\n"),
     (new_names_are_used_in_tests, "tests/x.py", "root.token_list()\n"),
     (new_names_are_used_in_tests, "tests/x.py", "endpoint.fs.create_bucket('a')\n"),
     (no_test_module_is_imported, "tests/x.py", "from tests.client.test_calls import write\n"),
@@ -520,6 +535,7 @@ VIOLATIONS = [
 ]
 
 VALID_EXAMPLES = [
+    (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession(connector=KeepaliveConnector())\n"),
     (new_names_are_used_in_tests, "tests/x.py", "root.admin.tokens.list()\ns3.create_bucket(Bucket='a')\n"),
     (no_test_module_is_imported, "tests/x.py", "from aiohttp.test_utils import RawTestServer\n"),
     (directories_of_tests_mirror_the_packages, "tests/interfaces/s3/test_x.py", ""),

@@ -88,7 +88,7 @@ class Channel:
         self.bulk_router = DirectRouter(self.options, self._query_leader)
         self.liveness = LivenessProber(partial(self.get, target=PROBE_TARGET, headers={}))
         self.write_buffers = WriteBufferPool()
-        self._pool = MultiplexedPool(partial(_adopt_socket, self._sockets))
+        self._pool = MultiplexedPool(partial(_adopt_socket, self._sockets), unacked_s=limits.CLIENT_UNACKED_S)
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
 
@@ -195,9 +195,9 @@ class Channel:
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
         # Linux also applies the ACK timeout when a live but busy server's buffer stays full. Resending the whole body
         # would add to its load, so long bodies rely on the watchdog alone.
-        socket_factory = partial(_create_socket, self._sockets, has_ack_timeout=not long_body)
+        on_socket = partial(_prepare_socket, self._sockets, has_ack_timeout=not long_body)
         return new_session(
-            NodeConnector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
+            NodeConnector(limit=0, on_socket=on_socket),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
             read_bufsize=self.profile.read_buffer_bytes,
             headers={"User-Agent": "raftfs-python"},
@@ -275,21 +275,15 @@ class Channel:
                 closing.result()
 
 
-def _create_socket(
-    sockets: WeakSet[socket.socket], address: aiohttp.AddrInfoType, *, has_ack_timeout: bool
-) -> socket.socket:
-    """Create a socket, and add it to ``sockets``. The timeout detects a dead peer: a machine that loses power does not
-    close its connections."""
-    family, kind, protocol, _, _ = address
-    sock = socket.socket(family, kind, protocol)
+def _prepare_socket(sockets: WeakSet[socket.socket], sock: socket.socket, *, has_ack_timeout: bool) -> None:
+    """Add a new socket to ``sockets``. The timeout detects a dead peer: a machine that loses power does not close its
+    connections."""
     sockets.add(sock)
     if has_ack_timeout:
         end_when_unacked(sock, limits.CLIENT_UNACKED_S)
-    return sock
 
 
 def _adopt_socket(sockets: WeakSet[socket.socket], connected: SupportsSetsockopt) -> None:
-    end_when_unacked(connected, limits.CLIENT_UNACKED_S)
     # asyncio hands out a wrapper that cannot close the socket. uvloop closes its sockets together with the loop.
     if (sock := getattr(connected, "_sock", None)) is not None:
         sockets.add(sock)

@@ -18,6 +18,7 @@ from typing import Final
 
 from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
+from raftfs.common.net.sockets import enable_keepalive
 from raftfs.common.net.tls import Contexts, describe_expiry
 from raftfs.common.workers import per_worker
 from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
@@ -276,6 +277,7 @@ def bind_sockets(ip_addresses: Sequence[str], port: int, backlog: int) -> list[s
                 raise OSError(error.errno, f"cannot listen on {where}: {os.strerror(error.errno or 0)}") from None
             # Connections inherit this. asyncio sets it only for the listening sockets that it has created itself.
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            enable_keepalive(sock)
             sockets.append(sock)
         on_failure.pop_all()
     return sockets

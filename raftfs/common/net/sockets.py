@@ -1,4 +1,8 @@
-"""TCP socket options that client and member connections share."""
+"""TCP socket options that client and member connections share.
+
+Keepalive is set where connections are created, so that no caller has to: in ``bind_sockets`` for all accepted ones, and
+in ``KeepaliveConnector``, ``MultiplexedPool`` and the peer port for outgoing ones.
+"""
 
 from __future__ import annotations
 
@@ -7,37 +11,54 @@ import sys
 from contextlib import suppress
 from typing import Final, Protocol, runtime_checkable
 
+from raftfs import limits
+
 _TCP_NOTSENT_LOWAT: Final = 25  # of Linux; a Python that was built for an old C library does not define it
 _TCP_RXT_CONNDROPTIME: Final = 0x80  # macOS and Windows options, in seconds, that Python does not define
 _TCP_MAXRT: Final = 5
-_KEEPALIVE_PROBES: Final = 3
+_PATIENT_PROBES: Final = 12  # unanswered keepalive probes that end a connection
+_IMPATIENT_PROBES: Final = 3
 
 
 @runtime_checkable
 class SupportsSetsockopt(Protocol):
     """A socket, or asyncio's wrapper around one."""
 
-    def setsockopt(self, level: int, name: int, value: int, /) -> None: ...
+    def setsockopt(self, level: int, name: int, value: int | bytes, /) -> None: ...
+
+
+def enable_keepalive(sock: SupportsSetsockopt) -> None:
+    """Probe the peer while a connection is idle. NATs and firewalls then keep its state, and a vanished peer is noticed
+    after about two minutes. Connections inherit this from a listening socket."""
+    _configure_keepalive(sock, limits.TCP_KEEPALIVE_S, _PATIENT_PROBES)
 
 
 def end_when_unacked(sock: SupportsSetsockopt, after_s: int) -> None:
-    """Make TCP drop the connection if the peer acknowledges nothing for ``after_s`` seconds. This detects a dead
-    machine or network, but not a busy process, whose kernel still acknowledges data."""
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # probe the peer while there is no data to send
-    interval_s = max(1, after_s // 2)
+    """Like ``enable_keepalive``, but drop the connection if the peer acknowledges nothing for ``after_s`` seconds. This
+    detects a dead machine or network. A busy process still has its data acknowledged, but only until its receive buffer
+    is full, so this is not for connections whose reader may pause."""
+    _configure_keepalive(sock, max(1, after_s // 2), _IMPATIENT_PROBES)
     if sys.platform == "linux":
-        options = {socket.TCP_USER_TIMEOUT: after_s * 1000, socket.TCP_KEEPIDLE: interval_s}
+        _set_tcp_option(sock, socket.TCP_USER_TIMEOUT, after_s * 1000)
     elif sys.platform == "darwin":
-        options = {
-            _TCP_RXT_CONNDROPTIME: after_s,
-            socket.TCP_KEEPALIVE: interval_s,
-            socket.TCP_KEEPCNT: _KEEPALIVE_PROBES,
-        }
+        _set_tcp_option(sock, _TCP_RXT_CONNDROPTIME, after_s)
     else:
-        options = {_TCP_MAXRT: after_s, socket.TCP_KEEPIDLE: interval_s, socket.TCP_KEEPCNT: _KEEPALIVE_PROBES}
-    for name, value in (options | {socket.TCP_KEEPINTVL: interval_s}).items():
-        with suppress(OSError):  # old kernels lack some of the options
-            sock.setsockopt(socket.IPPROTO_TCP, name, value)
+        _set_tcp_option(sock, _TCP_MAXRT, after_s)
+
+
+def _configure_keepalive(sock: SupportsSetsockopt, interval_s: int, probes: int) -> None:
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if sys.platform == "darwin":
+        _set_tcp_option(sock, socket.TCP_KEEPALIVE, interval_s)
+    else:
+        _set_tcp_option(sock, socket.TCP_KEEPIDLE, interval_s)
+    _set_tcp_option(sock, socket.TCP_KEEPINTVL, interval_s)
+    _set_tcp_option(sock, socket.TCP_KEEPCNT, probes)
+
+
+def _set_tcp_option(sock: SupportsSetsockopt, name: int, value: int) -> None:
+    with suppress(OSError):  # old kernels lack some of the options
+        sock.setsockopt(socket.IPPROTO_TCP, name, value)
 
 
 def limit_unsent_bytes(sock: SupportsSetsockopt, bytes_max: int) -> None:

@@ -21,7 +21,7 @@ from raftfs.common.contexts import fresh_context
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection, resolve_future
 from raftfs.common.net.resolver import RESOLVER
-from raftfs.common.net.sockets import SupportsSetsockopt
+from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.sessions import NodeResponse, TlsSetting
 from raftfs.common.protocol.multiplexing_protocol import (
@@ -101,10 +101,17 @@ class _RecentBytes:
 
 
 class MultiplexedPool:
-    """A pool with one multiplexed connection per node. ``on_connected`` receives the socket of each new connection."""
+    """A pool with one multiplexed connection per node. ``on_connected`` receives the socket of each new connection.
+    Connections stay open while they are idle, until the node acknowledges nothing for ``unacked_s`` seconds."""
 
-    def __init__(self, on_connected: Callable[[SupportsSetsockopt], None] | None = None) -> None:
+    def __init__(
+        self,
+        on_connected: Callable[[SupportsSetsockopt], None] | None = None,
+        *,
+        unacked_s: int = limits.SERVER_UNACKED_S,
+    ) -> None:
         self._on_connected = on_connected
+        self._unacked_s = unacked_s
         self._connections: dict[str, MultiplexedConnection] = {}  # by node
         self._connecting: dict[str, asyncio.Task[None]] = {}  # by node
         self._not_before_s: dict[str, float] = {}  # node → earliest next connection attempt, in event loop time
@@ -149,8 +156,10 @@ class MultiplexedPool:
             transport, protocol = await RESOLVER.connect(
                 URL(node).host or "", partial(_negotiate_protocol, node, tls), _CONNECT_S_MAX
             )
+            sock = transport.get_extra_info("socket")
+            end_when_unacked(sock, self._unacked_s)
             if self._on_connected is not None:
-                self._on_connected(transport.get_extra_info("socket"))
+                self._on_connected(sock)
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
             log.debug("%s does not accept a multiplexed connection: %s", node, error)
             return

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
 
@@ -16,6 +18,7 @@ from aiohttp.client_middlewares import ClientHandlerType
 from raftfs import limits
 from raftfs.common.net.file_parts import Descriptor, socket_of
 from raftfs.common.net.resolver import RESOLVER
+from raftfs.common.net.sockets import enable_keepalive
 from raftfs.common.net.tls import refused_by_server
 from raftfs.common.redaction import RedactedList
 
@@ -72,11 +75,28 @@ class CachingResolver(AbstractResolver):
         pass
 
 
-class NodeConnector(aiohttp.TCPConnector):
-    """aiohttp's connection pool, with cached DNS lookups and a check for unsolicited data on reused connections."""
+class KeepaliveConnector(aiohttp.TCPConnector):
+    """aiohttp's connection pool, with TCP keepalive and cached DNS lookups. Every session uses it or a subclass.
+    ``on_socket`` receives each new socket before it connects."""
+
+    def __init__(self, *, on_socket: Callable[[socket.socket], None] | None = None, **options: Any) -> None:
+        super().__init__(resolver=CachingResolver(), socket_factory=partial(_create_socket, on_socket), **options)
+
+
+def _create_socket(on_socket: Callable[[socket.socket], None] | None, address: aiohttp.AddrInfoType) -> socket.socket:
+    family, kind, protocol, _, _ = address
+    sock = socket.socket(family, kind, protocol)
+    enable_keepalive(sock)
+    if on_socket is not None:
+        on_socket(sock)
+    return sock
+
+
+class NodeConnector(KeepaliveConnector):
+    """A connection pool that checks for unsolicited data on reused connections."""
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(resolver=CachingResolver(), **options)
+        super().__init__(**options)
         self._transports = WeakSet[asyncio.Transport]()
 
     async def connect(

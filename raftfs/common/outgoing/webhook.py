@@ -18,7 +18,7 @@ from raftfs.common.backoff import Backoff
 from raftfs.common.disk import text_files
 from raftfs.common.net.tls import verifying_context
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
-from raftfs.common.outgoing.sessions import CachingResolver
+from raftfs.common.outgoing.sessions import KeepaliveConnector
 from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
@@ -50,7 +50,7 @@ class Webhook:
 
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(resolver=CachingResolver(), ssl=verifying_context()),
+            connector=KeepaliveConnector(ssl=verifying_context()),
             timeout=aiohttp.ClientTimeout(total=_RESPONSE_S_MAX),
             cookie_jar=aiohttp.DummyCookieJar(),
             proxy=self._proxy,

@@ -18,7 +18,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.common.net.tls import verifying_context
-from raftfs.common.outgoing.sessions import CachingResolver
+from raftfs.common.outgoing.sessions import KeepaliveConnector
 from raftfs.common.redaction import Secret, redact
 from raftfs.errors import ConfigError
 
@@ -56,7 +56,7 @@ class Kubernetes:
         return cls(str(url), _SERVICE_ACCOUNT / "token", _SERVICE_ACCOUNT / "ca.crt")
 
     async def __aenter__(self) -> Self:
-        connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=verifying_context(self._ca_file))
+        connector = KeepaliveConnector(ssl=verifying_context(self._ca_file))
         self._session = aiohttp.ClientSession(connector=connector)
         return self
 

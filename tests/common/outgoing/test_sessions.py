@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 
-import aiohttp
 import pytest
 
 from raftfs.common.outgoing.sessions import NodeConnector, new_session
@@ -14,16 +13,12 @@ from raftfs.common.outgoing.sessions import NodeConnector, new_session
 async def test_closing_a_session_closes_the_connection_of_an_abandoned_upload() -> None:
     sockets, is_stalled = [], asyncio.Event()
 
-    def create_socket(address: aiohttp.AddrInfoType) -> socket.socket:
-        sockets.append(socket.socket(*address[:3]))
-        return sockets[-1]
-
     async def body():
         is_stalled.set()
         yield bytes(32 * 1024**2)
 
     with socket.create_server(("127.0.0.1", 0)) as never_reading:
-        async with new_session(NodeConnector(socket_factory=create_socket), 60) as session:
+        async with new_session(NodeConnector(on_socket=sockets.append), 60) as session:
             url = f"http://127.0.0.1:{never_reading.getsockname()[1]}/"
             upload = asyncio.ensure_future(session.put(url, data=body()))
             await is_stalled.wait()

@@ -30,7 +30,13 @@ from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.common.net.tls import Contexts, dns_names, explain
 from raftfs.errors import Unavailable
-from raftfs.limits import PEER_CONNECTIONS_MAX, PEER_FRAME_BYTES_MAX, PEER_HELLO_S_MAX, PEER_REFUSALS_NOTED_MAX
+from raftfs.limits import (
+    PEER_CONNECTIONS_MAX,
+    PEER_FRAME_BYTES_MAX,
+    PEER_HELLO_S_MAX,
+    PEER_REFUSALS_NOTED_MAX,
+    SERVER_UNACKED_S,
+)
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.transport import clone_detection
@@ -57,7 +63,6 @@ _WELCOME_BYTES_MAX: Final = 16 * 1024  # must hold up to MEMBERS_MAX members
 _DIAL_S_MAX: Final = 2.0  # for the TCP and TLS handshakes at one address
 _REDIAL_BACKOFF_S: Final = (0.02, 0.5)  # (initial, maximum)
 _REJECTED_REDIAL_S: Final = 1.0
-_UNACKED_S_MAX: Final = 10
 
 
 class PeerHello(msgspec.Struct, frozen=True):
@@ -777,4 +782,4 @@ def _remote_host(connection: Connection) -> str:
 def _set_unacked_timeout(connection: Connection) -> None:
     sock = connection.get_extra_info("socket")
     assert isinstance(sock, SupportsSetsockopt)
-    end_when_unacked(sock, _UNACKED_S_MAX)
+    end_when_unacked(sock, SERVER_UNACKED_S)

@@ -24,7 +24,7 @@ from raftfs.common.contexts import fresh_context
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
-from raftfs.common.outgoing.sessions import CachingResolver, read_body
+from raftfs.common.outgoing.sessions import KeepaliveConnector, read_body
 from raftfs.common.redaction import Redacted, RedactedDict, Secret, redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import AuthorizationPending, ConfigError, InvalidJwt, ProviderUnavailable, SignInFailed, TooLarge
@@ -311,7 +311,7 @@ class IdentityProvider:
         if authorization is not None:
             headers["Authorization"] = authorization
         method, may_use_proxy = "GET" if form is None else "POST", url.startswith("https://")
-        connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=tls)
+        connector = KeepaliveConnector(ssl=tls)
         try:
             target = URL(url)
             proxy = await to_thread(proxy_for, target) if may_use_proxy else None
