@@ -7,12 +7,15 @@ Every function then gives the answer that is safe without it.
 from __future__ import annotations
 
 import errno
+import logging
 import os
 import signal
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
+
+_log = logging.getLogger(__name__)
 
 _SIGKILL_MASK: Final = 1 << (signal.SIGKILL - 1)  # the kernel sends SIGKILL to every thread after any fatal signal
 _PF_EXITING: Final = 1 << 2  # the thread is exiting and closing its files
@@ -61,10 +64,21 @@ def proc_directory(thread: int) -> Path:
     return Path(f"/proc/{thread}")
 
 
+@cache
+def log_denied_inspection_once() -> None:
+    _log.info(
+        "this mount may not inspect some programs in /proc, so their shell redirections may save an empty version "
+        "first; to inspect all programs, run it as root with CAP_SYS_PTRACE"
+    )
+
+
 def _read_syscall(thread: int) -> _Syscall | None:
     """Return the system call in which a thread waits for its reply, or None if that is unknown."""
     try:  # reading it requires permission to trace the thread
         number, *arguments = (proc_directory(thread) / "syscall").read_text().split()
+    except PermissionError:
+        log_denied_inspection_once()
+        return None
     except OSError:
         return None
     if not number.isdigit():  # it has not gone to sleep yet, or is in no system call
