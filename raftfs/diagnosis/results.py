@@ -74,13 +74,16 @@ class Diagnosis:
 
     @property
     def notes(self) -> list[str]:
-        """What only an operator can verify. A correct installation can have notes, so they are not findings."""
+        """What only an operator can verify or weigh. A correct installation can have notes, so they are no findings."""
         notes = [
             f"{probe.id} cannot confirm the setting encrypted_storage=1: {probe.report.encryption_problem}. If a cloud "
             "provider, the drive or ZFS encrypts the disk, verify that there; otherwise the data is not encrypted"
             for probe in self.probes
             if probe.report is not None and probe.report.encryption_problem
         ]
+        for probe in self.probes:
+            if probe.report is not None:
+                notes += [f"{probe.id} cannot use {missing}" for missing in probe.report.missing_capabilities or ()]
         for url, reason in self.unchecked_certificates:
             notes.append(f"the certificates of {url} were not checked, because its metrics cannot be read: {reason}")
         return notes

@@ -224,6 +224,8 @@ class NodeReport(_Response):
     - ``listen_problem``: why other machines cannot reach the node at its advertised host name.
     - ``encryption_problem``: why the node cannot confirm the cluster setting ``encrypted_storage``, if that is 1.
     - ``slow_leader_notice``: set for an hour after the node gave up the leadership because its disk was slow.
+    - ``missing_capabilities``: each feature that its kernel, file system or sandbox withholds, with the effect and the
+      remedy; null if the node's release does not check that.
     """
 
     id: str
@@ -244,6 +246,7 @@ class NodeReport(_Response):
     encryption_problem: str | None = None
     disks: list[DiskReport] = Field(default_factory=list)
     slow_leader_notice: str | None = None
+    missing_capabilities: list[str] | None = None
 
 
 class ReaderReport(_Response):

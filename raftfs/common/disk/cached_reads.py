@@ -109,7 +109,8 @@ class CachedReads:
         if _attempt.loaded is None and threading.get_ident() != self._loop_thread:
             return portability.read_at(fd, size, start)
         # Even a read that does not wait starts a request to the disk, and does wait if the disk's queue is full.
-        if self._pending_loads and not portability.may_be_in_page_cache(fd, size, start):
+        # If it is unknown what is cached, only that read can find out.
+        if self._pending_loads and portability.is_in_page_cache(fd, size, start) is False:
             return None
         try:
             data = portability.read_from_page_cache(fd, size, start)

@@ -20,6 +20,8 @@ from typing import Any, Final, cast
 
 _RWF_NOWAIT: Final = 8
 _SYNC_FILE_RANGE_WRITE_AND_WAIT: Final = 7
+UNAVAILABLE_ERRNOS: Final = (errno.ENOSYS, errno.ENOTSUP, errno.EPERM)
+"""How a kernel, a file system or a sandbox rejects a system call that it does not offer."""
 _seek_lock: Final = threading.Lock()
 _thread_state: Final = threading.local()
 
@@ -75,20 +77,33 @@ def read_from_page_cache(file: int, size: int, start: int) -> bytes:
         except NotImplementedError:  # the kernel or the C library has no preadv2
             pass
         except OSError as error:
-            if error.errno != errno.ENOTSUP:
+            if error.errno not in UNAVAILABLE_ERRNOS:
                 raise
     raise BlockingIOError(errno.EAGAIN, "non-blocking reads are not supported here")
 
 
-def may_be_in_page_cache(file: int, size: int, start: int) -> bool:
-    """Return False if a part of the range is known not to be cached. Unlike a read, this never involves the disk."""
-    return 0 not in page_cache_flags(file, size, start)
+def can_read_without_waiting(file: int) -> bool:
+    """Return True if ``read_from_page_cache`` works on the file system of a file. This reads the file's first byte."""
+    read_at(file, 1, 0)
+    try:
+        read_from_page_cache(file, 1, 0)
+    except BlockingIOError:
+        return False
+    return True
 
 
-def page_cache_flags(file: int, size: int, start: int) -> bytes:
-    """Return 1 for each memory page of the range that is cached and 0 for the others, or b"" if that is unknown."""
+def is_in_page_cache(file: int, size: int, start: int) -> bool | None:
+    """Return whether all of a range is cached, or None if that is unknown. This never involves the disk."""
+    flags = page_cache_flags(file, size, start)
+    if flags is None:
+        return None
+    return 0 not in flags
+
+
+def page_cache_flags(file: int, size: int, start: int) -> bytes | None:
+    """Return 1 for each memory page of the range that is cached and 0 for the others, or None if that is unknown."""
     if sys.platform != "linux":
-        return b""
+        return None
     import ctypes  # imported late, to keep the start of clients fast
     import mmap
 
@@ -100,12 +115,12 @@ def page_cache_flags(file: int, size: int, start: int) -> bytes:
     map_file.restype = ctypes.c_ssize_t
     address = map_file(None, length, mmap.PROT_READ, mmap.MAP_SHARED, file, ctypes.c_int64(first))
     if address == -1:
-        return b""
+        return None
     flags = bytearray(-(-length.value // mmap.PAGESIZE))
     status = libc.mincore(ctypes.c_void_p(address), length, ctypes.byref(ctypes.c_ubyte.from_buffer(flags)))
     libc.munmap(ctypes.c_void_p(address), length)
     if status != 0:
-        return b""
+        return None
     return bytes(flags).translate(b"\0\1" * 128)  # only the lowest bit is defined
 
 
@@ -167,19 +182,21 @@ def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
 
 
-def write_back(file: int, start: int = 0, size: int = 0) -> None:
-    """Send a file's modified pages to the disk and wait for it, where the system can. This makes nothing durable.
-    A ``size`` of 0 extends to the end of the file.
+def write_back(file: int, start: int = 0, size: int = 0) -> bool:
+    """Send a file's modified pages to the disk and wait for it, or return False if the system cannot. This makes
+    nothing durable. A ``size`` of 0 extends to the end of the file.
 
     Raises OSError if the disk rejects them. A later fsync may not report that error again.
     """
     if sys.platform == "linux":
         import ctypes
 
-        if _find_sync_file_range()(file, start, size, _SYNC_FILE_RANGE_WRITE_AND_WAIT):
-            number = ctypes.get_errno()
-            if number not in (errno.ENOSYS, errno.ENOTSUP, errno.EPERM):  # a sandbox may not offer the call
-                raise OSError(number, os.strerror(number))
+        if _find_sync_file_range()(file, start, size, _SYNC_FILE_RANGE_WRITE_AND_WAIT) == 0:
+            return True
+        number = ctypes.get_errno()
+        if number not in UNAVAILABLE_ERRNOS:
+            raise OSError(number, os.strerror(number))
+    return False
 
 
 @cache

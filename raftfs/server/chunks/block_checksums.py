@@ -22,6 +22,7 @@ from typing import Final
 
 import google_crc32c
 
+from raftfs.common.disk import portability
 from raftfs.common.net.file_parts import Descriptor
 from raftfs.limits import BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX
 
@@ -102,5 +103,5 @@ def is_supported(path: str) -> bool:
     try:
         _read_checksum_xattr(path)
     except OSError as error:
-        return error.errno != errno.ENOTSUP
+        return error.errno not in portability.UNAVAILABLE_ERRNOS
     return True

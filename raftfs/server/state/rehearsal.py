@@ -80,7 +80,7 @@ class Rehearser:
     def _read_page(self, should_stop: Callable[[], bool], fd: int, offset: int) -> bytes:
         if should_stop():
             raise InterruptedError  # fails the query
-        if not portability.may_be_in_page_cache(fd, PAGE_BYTES, offset):
+        if not portability.is_in_page_cache(fd, PAGE_BYTES, offset):
             self._read_block_at_second_miss(fd, offset - offset % _BLOCK_BYTES)
         return os.pread(fd, PAGE_BYTES, offset)
 

@@ -155,6 +155,7 @@ class ClusterView:
         self.addresses = AddressBook(self.node_id)
         self.listen_problem: str | None = None
         self.encryption_problem: str | None = None  # as of the node's start
+        self.missing_capabilities: list[str] | None = None
         self.permission_problem: Callable[[], str | None] = lambda: None
         self.storage_fault: str | None = None
         self.slow_leader_notice: str | None = None
@@ -268,6 +269,7 @@ class ClusterView:
             listen_problem=self.listen_problem,
             slow_leader_notice=self.slow_leader_notice,
             encryption_problem=self.encryption_problem if expects_encryption else None,
+            missing_capabilities=self.missing_capabilities,
         )
 
     def owns_slots(self, member: str) -> bool:

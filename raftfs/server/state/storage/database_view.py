@@ -9,11 +9,13 @@ Nothing keeps the writer from overwriting those pages meanwhile. Results count o
 
 from __future__ import annotations
 
+import logging
 import os
 import sqlite3
 import struct
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -30,6 +32,8 @@ from raftfs.server.state.storage.page_checksums import (
 )
 from raftfs.server.state.storage.read_hooks import VirtualFile, hookable_vfs, record_opened_files
 from raftfs.server.state.storage.wal_checksums import WalPosition, frame_page_offset
+
+_log = logging.getLogger(__name__)
 
 _ReadAt: TypeAlias = Callable[[int, int, int], bytes]
 
@@ -55,11 +59,15 @@ def _read_without_waiting(file: int, size: int, start: int) -> bytes:
 
 def _choose_read_function(cached_file: int) -> _ReadAt:
     """Avoid waiting for the disk if the file system allows it, because the caller is an event loop."""
-    try:
-        portability.read_from_page_cache(cached_file, 1, 0)
-    except BlockingIOError:
-        return portability.read_at
-    return _read_without_waiting
+    if portability.can_read_without_waiting(cached_file):
+        return _read_without_waiting
+    _log_blocking_reads_once()
+    return portability.read_at
+
+
+@cache
+def _log_blocking_reads_once() -> None:
+    _log.info("local reads cannot use non-blocking reads (RWF_NOWAIT), so an uncached one delays other requests")
 
 
 class DatabaseView:

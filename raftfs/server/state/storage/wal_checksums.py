@@ -190,12 +190,8 @@ class WalChecksums:
         return data if google_crc32c.value(data) ^ page == checksum else None
 
     def can_read_without_waiting(self) -> bool:
-        """Return True if the file system can tell what is cached. The index is, because it is mapped and in use."""
-        try:
-            portability.read_from_page_cache(self._index_fd, 1, 0)
-        except BlockingIOError:
-            return False
-        return True
+        """Return True if the file system can tell what is cached. The index is, so this does not wait."""
+        return portability.can_read_without_waiting(self._index_fd)
 
     def recheck(self, read: Callable[[], bytes], offset: int) -> bool:
         position = offset // FRAME_BYTES
