@@ -15,7 +15,9 @@ import errno
 import logging
 import os
 import shutil
+import struct
 import sys
+import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -24,6 +26,9 @@ from typing import Final, TypeVar
 
 from raftfs import limits
 from raftfs.errors import QuotaExceeded, StorageFull
+
+if sys.platform == "linux":
+    import fcntl
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +43,13 @@ _SPARE_FILES_DIR: Final = "reserve-files"
 _PROBE_FILE: Final = "trial"
 _FILL_BLOCK_BYTES: Final = 2**20
 _TAIL_CHECK_BYTES: Final = 512
+_SMALL_PROBE_BYTES: Final = 2**20
+# https://docs.kernel.org/filesystems/fiemap.html
+_FS_IOC_FIEMAP: Final = 0xC020660B
+_FIEMAP_FLAG_SYNC: Final = 1
+_FIEMAP_EXTENT_ENCODED: Final = 8
+_FIEMAP_REQUEST: Final = struct.Struct("=QQI4xI4x")  # start, length, flags, number of extents
+_FIEMAP_EXTENT_FLAGS: Final = struct.Struct("=40xI12x")
 T = TypeVar("T")
 
 
@@ -51,6 +63,8 @@ def is_out_of_space(error: OSError) -> bool:
 class Volume:
     """The file system operations that ``Space`` uses. The simulator substitutes its own."""
 
+    _has_no_inode_count = False  # a file could be created although the file system reported no free inode
+
     def free_and_total_bytes(self, folder: Path) -> tuple[int, int]:
         """Return the bytes that this process can still write in ``folder``, and the total size, as ``df`` counts them.
         The total excludes space that is reserved for root or lies beyond a quota; otherwise a disk would seem full
@@ -61,7 +75,14 @@ class Volume:
     def free_and_total_inodes(self, folder: Path) -> tuple[int, int] | None:
         """Return the numbers of free and total inodes on the disk of ``folder``, or None if it has no inode limit."""
         found = os.statvfs(folder)
-        return (found.f_favail, found.f_files) if found.f_files else None
+        if found.f_favail != 0:
+            self._has_no_inode_count = False
+        elif found.f_files > 0 and not self._has_no_inode_count:  # ceph-fuse always reports 0
+            self._has_no_inode_count = _can_create_file(folder) and os.statvfs(folder).f_favail == 0
+        # The kernel's CephFS client reports -1, which is a huge number if Python reads it as unsigned.
+        if self._has_no_inode_count or found.f_files <= 0 or not 0 <= found.f_favail <= found.f_files:
+            return None
+        return found.f_favail, found.f_files
 
     def can_write(self, path: Path, size: int) -> bool:
         """Return True if a probe file of ``size`` bytes can be written at ``path``. The file is removed afterward."""
@@ -85,6 +106,23 @@ class Volume:
         except FileNotFoundError:
             return 0
 
+    def is_compressed(self, path: Path) -> bool:
+        """Return True if the file system has compressed the beginning of a file. Btrfs does that to a copy of the
+        reserve, which consists of zeros, but still reports its full size in ``st_blocks``."""
+        if sys.platform != "linux":
+            return False
+        # FLAG_SYNC, because data is compressed only when it is written back.
+        request = _FIEMAP_REQUEST.pack(0, limits.RESERVE_PIECE_BYTES, _FIEMAP_FLAG_SYNC, 1)
+        try:
+            with path.open("rb") as file:
+                response = fcntl.ioctl(file, _FS_IOC_FIEMAP, request + bytes(_FIEMAP_EXTENT_FLAGS.size))
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTSUP, errno.ENOTTY):
+                log.warning("cannot check whether %s is compressed: %s", path, error)
+            return False
+        (flags,) = _FIEMAP_EXTENT_FLAGS.unpack_from(response, _FIEMAP_REQUEST.size)
+        return bool(flags & _FIEMAP_EXTENT_ENCODED)
+
     def set_allocation(self, path: Path, size: int) -> None:
         """Make a file occupy ``size`` bytes of the disk; shrinking may remove it. Raise OSError if space runs out."""
         allocated = self.allocated_bytes(path)
@@ -96,6 +134,14 @@ class Volume:
             _allocate_range(fd, allocated, size)
         finally:
             os.close(fd)
+
+
+def _can_create_file(directory: Path) -> bool:
+    try:
+        tempfile.TemporaryFile(dir=directory).close()
+    except OSError:
+        return False
+    return True
 
 
 def _create_inode_reserve_files(directory: Path) -> None:
@@ -156,7 +202,7 @@ def _ends_with_nonzero_data(path: Path) -> bool:
 class Space:
     """Tracks the free space and the reserve on the disk that holds a node's data directory.
 
-    ``reserve_bytes`` defaults to a proportion of the disk. Nothing is written before the first call of ``measure``. The
+    ``reserve_bytes`` defaults to a proportion of the disk. Creating an instance does not change the reserve. The
     methods are thread-safe, and block while the file system does.
     """
 
@@ -232,6 +278,22 @@ class Space:
         and for a state snapshot, without which a lagging data node could not restore the quorum."""
         proportion = min(self.total_bytes * limits.WITNESS_HEADROOM_PERCENTS // 100, limits.WITNESS_HEADROOM_BYTES_MAX)
         return max(limits.ROOM_BYTES_MIN, proportion) + self._snapshot_bytes
+
+    def discard_unusable_reserve(self) -> None:
+        """Drop what the reserve file has beyond ``reserve_bytes``, or all of it if a copy has left it compressed, so
+        that it reserves next to nothing. ``measure`` allocates what is missing. Call this once, at startup."""
+        with self._lock:
+            if self._reserved_bytes and self._volume.is_compressed(self._reserve_file):
+                log.info("%s is compressed and reserves no space: allocating it again", self._reserve_file)
+                self._volume.set_allocation(self._reserve_file, 0)
+            elif self._reserved_bytes > self.reserve_bytes:
+                self._volume.set_allocation(self._reserve_file, self.reserve_bytes)
+            self._refresh_usage_and_full_flag()
+
+    def can_write(self) -> bool:
+        """Return True if a small write succeeds without the reserve. Unlike ``free_bytes``, this is never outdated."""
+        with self._lock:
+            return self._volume.can_write(self._directory / _PROBE_FILE, _SMALL_PROBE_BYTES)
 
     def measure(self) -> None:
         """Measure the free space again, and grow the reserve as far as space allows."""
