@@ -3,7 +3,8 @@
 # If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
 # identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
-# programs that tests/kubernetes needs. With --python, install the newest Python, for scripts/conda_smoke.sh.
+# programs that tests/kubernetes needs. With --python, install the newest Python, for scripts/conda_smoke.sh,
+# and with --sqlite VERSION that release of SQLite, for tests/oldest_sqlite.py.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 folder="${RAFTFS_VENV:-.venv}/clients"
@@ -59,6 +60,10 @@ if [ "${1:-}" = --sign-in ]; then
 fi
 if [ "${1:-}" = --python ]; then
     conda python python pip
+    exit
+fi
+if [ "${1:-}" = --sqlite ]; then
+    conda sqlite --no-deps "sqlite=$2"
     exit
 fi
 if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then

@@ -94,9 +94,12 @@ syncs() { # clients that are killed, lose power or run out of space; the model o
         "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20
 }
 
-machines() { # all phases, and the first ones again with Debian's Ansible
-    scripts/clients.sh && scripts/packages.sh --ansible && "$bin/python" -m tests.deploy &&
-        RAFTFS_TEST_ANSIBLE_BIN=/usr/bin "$bin/python" -m tests.deploy --only mistakes check-bare deploy full
+machines() { # all phases, and the first ones again with Debian's Ansible and with the newest one
+    local first_phases=("$bin/python" -m tests.deploy --only mistakes check-bare deploy full)
+    scripts/clients.sh && scripts/packages.sh --ansible && scripts/conda_smoke.sh --install &&
+        "$bin/python" -m tests.deploy &&
+        RAFTFS_TEST_ANSIBLE_BIN=/usr/bin "${first_phases[@]}" &&
+        RAFTFS_TEST_ANSIBLE_BIN=$PWD/.venv/clients/python/bin "${first_phases[@]}"
 }
 
 kubernetes() { scripts/clients.sh --kubernetes && "$bin/python" -m tests.kubernetes; }
@@ -107,11 +110,11 @@ windows() { scripts/packages.sh --wine && scripts/wine.sh --install && "$bin/pyt
 
 data() { "$bin/tox" run -e data; }
 
-versions() { "$bin/tox" run -e lowest,client,newest,systems; }
+versions() { "$bin/tox" run -e lowest,client,newest,systems,sqlite,conda; }
 
 pythons() { # Python 3.14 comes from a newer release of Debian, if this machine lacks it
     local found=() missing=()
-    for minor in 12 13 14; do
+    for minor in 12 13 14 15; do
         if "python3.$minor" -c "" 2>/dev/null; then found+=("py3$minor"); else missing+=("3.$minor"); fi
     done
     if [ ${#found[@]} -gt 0 ]; then

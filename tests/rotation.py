@@ -38,15 +38,16 @@ GROUPS = (  # a case belongs to the first group that has its path
     Group(("tests/deploy",), slices=7),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended
     Group(("tests/system/recovery", "tests/system/s3_clients"), slices=9),
-    Group(("tests",), slices=65),
+    Group(("tests",), slices=64),
 )
 
-PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
+PROGRAMS = (  # one slice each, for the deep tests that are programs of their own
     "raftfs-nemesis --nodes 3 --duration 180 --seed 1",
     "raftfs-nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
     "python -m tests.system.conformance",
     "sphinx-build -q -W --keep-going -b html docs docs/_build/html",
     "python -m tests.deploy --only deploy --seed 1",
+    "python -m tests.oldest_sqlite",
 )
 
 EXCLUDED = {
