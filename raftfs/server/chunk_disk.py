@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, read_file
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError
@@ -118,11 +119,12 @@ def _record_layout(config: NodeConfig) -> None:
 
 def _read_label(path: Path) -> _Label | None:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_Label)
+        return msgspec.json.decode(read_file(path), type=_Label)
     except (FileNotFoundError, NotADirectoryError):
         return None
-    except UNDECODABLE as error:
+    except (UnreadableData, *UNDECODABLE) as error:
+        problem = error.detail if isinstance(error, UnreadableData) else f"{path} is corrupt: {error}"
         raise ConfigError(
-            f"{path} is corrupt: {error}. Make sure that this node's chunk disk is mounted, and delete "
+            f"{problem}. Make sure that this node's chunk disk is mounted, and delete "
             f"{EXPECTED_LABEL_FILE} and {_LABEL_FILE} in the data directory"
         ) from error

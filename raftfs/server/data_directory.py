@@ -15,7 +15,10 @@ import google_crc32c
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.mapped_writes import guard_mapped_writes
 from raftfs.common.disk.permissions import describe_permission_error, describe_user
+from raftfs.common.disk.read_errors import read_file
+from raftfs.common.disk.space import Space
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError, CorruptData
 from raftfs.server.consensus import TermFile
@@ -82,6 +85,18 @@ def lock(data_dir: Path) -> int:
         raise
     _warn_if_root_uses_data_of_another_user(data_dir)
     return fd
+
+
+@contextmanager
+def offline_access(data_dir: Path) -> Iterator[None]:
+    """Let a tool use a stopped node's data directory in the ``with`` block, also on a full disk. Raises what ``lock``
+    raises."""
+    fd = lock(data_dir)
+    try:
+        with guard_mapped_writes(Space(data_dir)):
+            yield
+    finally:
+        os.close(fd)
 
 
 def explain_permission_error(error: PermissionError, data_dir: Path) -> ConfigError:
@@ -160,7 +175,7 @@ def read_identity(data_dir: Path) -> Identity | None:
             )
         return None
     try:
-        stored = msgspec.json.decode(path.read_bytes(), type=_StoredIdentity)
+        stored = msgspec.json.decode(read_file(path), type=_StoredIdentity)
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt: {error}") from error
     identity = Identity(stored.uuid, stored.id, stored.cluster_id)

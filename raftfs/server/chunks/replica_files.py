@@ -12,13 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, read_file
 from raftfs.server.chunks.reader import hash_chunk
 
 QUARANTINE_NAME: Final = "quarantine"
 DAMAGED_PREFIX: Final = "damaged-"  # of the directories in which ``cluster fsck --repair`` keeps corrupt files
-
-CORRUPTION_ERRNOS: Final = frozenset((errno.EIO, getattr(errno, "EUCLEAN", errno.EIO), errno.EBADMSG))
-"""Read errors that count as corruption of a single file. Other errors say nothing about its data."""
 
 
 def quarantine_directories(root: Path) -> list[Path]:
@@ -28,13 +26,11 @@ def quarantine_directories(root: Path) -> list[Path]:
 
 
 def read_file_or_none(path: Path) -> bytes | None:
-    """Return a file's data, or None if it is unreadable (corruption). Raises OSError for any other failure."""
+    """Return a file's data, or None if it is unreadable (corruption). Raises DiskFailed or another OSError."""
     try:
-        return path.read_bytes()
-    except OSError as error:
-        if error.errno in CORRUPTION_ERRNOS:
-            return None
-        raise
+        return read_file(path)
+    except UnreadableData:
+        return None
 
 
 def starts_with_chunk(path: Path, digest: bytes, length: int) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from raftfs.common.disk.read_errors import open_checked
 from raftfs.common.disk.space import Space
 from raftfs.common.net.certificates import read
 from raftfs.common.net.tls import node_credentials, peer_credentials
@@ -92,7 +93,7 @@ def _require_supported_format(path: Path) -> None:
     """Raise DataTooNew if this release does not support the database's format. The first page has the format as of the
     last checkpoint, so a database that passes may still be too new."""
     try:
-        with path.open("rb") as file:
+        with open_checked(path) as file:
             head = file.read(100)
     except FileNotFoundError:
         return

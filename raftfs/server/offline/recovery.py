@@ -20,12 +20,13 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import read_file
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.server import chunk_disk
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, encode_configuration
 from raftfs.server.consensus.recovery.rejoin_file import FILE_NAME as REJOIN
-from raftfs.server.data_directory import Identity, check_identity, lock, read_identity, write_identity
+from raftfs.server.data_directory import Identity, check_identity, offline_access, read_identity, write_identity
 from raftfs.server.offline.survey import Lost, Survey, SurveyMember, UnappliedChange, choose, take_survey
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 
@@ -132,16 +133,15 @@ def survivor(data_dir: Path, config: NodeConfig | None = None) -> Iterator[Survi
     """
     if not data_dir.is_dir() or not (data_dir / "journal").is_dir():
         raise NotFound(f"no node has ever been started on {data_dir}")
-    fd = lock(data_dir)
-    try:
-        yield _open_survivor(data_dir, config)
-    except CorruptData as error:
-        raise CorruptData(
-            f"{error.detail.rstrip('.')}. A cluster cannot be recovered from corrupt data: run `raftfs cluster fsck` "
-            f"to list all corruption in {data_dir}, and recover from another surviving node if there is one"
-        ) from error
-    finally:
-        os.close(fd)
+    with offline_access(data_dir):
+        try:
+            yield _open_survivor(data_dir, config)
+        except CorruptData as error:
+            raise CorruptData(
+                f"{error.detail.rstrip('.')}. A cluster cannot be recovered from corrupt data: run "
+                f"`raftfs cluster fsck` to list all corruption in {data_dir}, and recover from another surviving node "
+                "if there is one"
+            ) from error
 
 
 def _open_survivor(data_dir: Path, config: NodeConfig | None) -> Survivor:
@@ -212,7 +212,7 @@ def _append_recovery_entry(journal: Journal, recovery: Recovery, pending_file: P
 
 def _read_recovery(path: Path) -> Recovery | None:
     try:
-        stored = msgspec.json.decode(path.read_bytes(), type=_StoredRecovery)
+        stored = msgspec.json.decode(read_file(path), type=_StoredRecovery)
     except FileNotFoundError:
         return None
     except UNDECODABLE as error:

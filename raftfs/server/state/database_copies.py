@@ -10,13 +10,23 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import portability
+from raftfs.common.disk.read_errors import find_unreadable_block
 from raftfs.common.disk.write_pacing import WriteBehind
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.packs import CorruptContent, PackReader, missing_content_location
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, read_wal_state
+from raftfs.server.state.storage.page_checksums import (
+    FRAME_BYTES,
+    PAGE_BYTES,
+    WAL_HEADER_BYTES,
+    PageChecksums,
+    WalState,
+    read_wal_state,
+    remove_unreadable_wal_index,
+    sidecar_path,
+)
 from raftfs.server.state.storage.schema import (
     SQLITE_ERRORS,
     AppliedLogPosition,
@@ -143,10 +153,16 @@ def verify_database_copy(path: Path, check: str = "quick_check") -> AppliedLogPo
 def verify_offline_database(path: Path) -> AppliedLogPosition | None:
     """Verify a database that is not in use (blocking, read-only), except its packs, and return its applied position.
 
-    Return None if the database file is intact but its WAL is truncated or references lost pack bytes: only the next
-    start can repair that and find the position. Raises CorruptData (with file and offset), DataTooNew or DataTooOld.
+    Return None if the database file is intact but its WAL is truncated, unreadable or references lost pack bytes: only
+    the next start can repair that and find the position. Raises CorruptData (with file and offset), DataTooNew or
+    DataTooOld.
     """
     sums = PageChecksums(path)
+    remove_unreadable_wal_index(path)
+    if (readable_bytes := find_unreadable_block(sidecar_path(path, "-wal"))) is not None:
+        if sums.path.exists():
+            sums.verify_offline(WalState(b"", max(readable_bytes - WAL_HEADER_BYTES, 0) // FRAME_BYTES))
+        return None
     if sums.path.exists() and not sums.has_no_checkpointed_pages():
         db = open_reader(path)
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -21,6 +22,8 @@ from raftfs.server.node import Node
 from raftfs.server.state.storage.schema import open_reader, translate_error_or_abort
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.support.host_resources import MIB, skip_unsupported
+from tests.support.small_disks import small_disk
 
 
 def recording_kernel(seen: list[tuple[str, Path]]) -> WatchedKernel:
@@ -36,6 +39,44 @@ def test_parent_of_every_new_directory_is_synced(tmp_path: Path) -> None:
     assert seen[-1] == ("directory", tmp_path / "a"), "whoever made it may have died before"
     with pytest.raises(OSError):
         fsync.make_directory(Path("/proc/raftfs"))
+
+
+MAKE_DIRECTORY = """
+import os, pathlib, sys
+from raftfs.common.disk import fsync
+os.setuid(int(sys.argv[1]))
+fsync.make_directory(pathlib.Path("data"))
+fsync.make_directory(pathlib.Path("data/journal"))
+"""
+
+
+def test_directory_can_be_a_mount_point_on_a_read_only_image(tmp_path: Path) -> None:
+    if os.geteuid() != 0 or shutil.which("mksquashfs") is None:
+        skip_unsupported("a read-only root; that needs root and mksquashfs")
+    root = tmp_path / "root"
+    (root / "data").mkdir(parents=True)
+    subprocess.run(["mksquashfs", root, tmp_path / "image", "-quiet"], check=True, capture_output=True)
+    if subprocess.run(["mount", "-o", "loop,ro", tmp_path / "image", root], check=False).returncode:
+        skip_unsupported("a read-only root; SquashFS cannot be mounted")
+    try:
+        with small_disk(root / "data", MIB):
+            subprocess.run([sys.executable, "-c", MAKE_DIRECTORY, "0"], cwd=root, check=True)
+            assert (root / "data" / "journal").is_dir()
+    finally:
+        subprocess.run(["umount", root], check=True)
+
+
+@pytest.mark.parametrize(("mode", "exists"), [(0o711, True), (0o733, False)])
+def test_parent_need_not_be_readable(tmp_path: Path, mode: int, exists: bool) -> None:
+    if os.geteuid() != 0:
+        skip_unsupported("the directory of another user; that needs root")
+    nobody = 65534
+    if exists:
+        (tmp_path / "data").mkdir()
+        os.chown(tmp_path / "data", nobody, nobody)
+    tmp_path.chmod(mode)
+    subprocess.run([sys.executable, "-c", MAKE_DIRECTORY, str(nobody)], cwd=tmp_path, check=True)
+    assert (tmp_path / "data" / "journal").is_dir()
 
 
 async def test_node_creates_its_data_directory_durably(tmp_path: Path) -> None:
@@ -89,7 +130,7 @@ def test_write_or_fsync_failure_in_sqlite_terminates_the_process(code: int, tmp_
 
 @pytest.mark.parametrize(
     "code",
-    [sqlite3.SQLITE_IOERR_SHMOPEN, sqlite3.SQLITE_IOERR_TRUNCATE, sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR],
+    [sqlite3.SQLITE_IOERR_SHMOPEN, sqlite3.SQLITE_IOERR_TRUNCATE, sqlite3.SQLITE_IOERR],
 )
 def test_other_io_error_in_sqlite_is_reported_as_a_disk_failure(code: int, tmp_path: Path) -> None:
     error = sqlite3.OperationalError("disk I/O error")
@@ -98,6 +139,12 @@ def test_other_io_error_in_sqlite_is_reported_as_a_disk_failure(code: int, tmp_p
     assert isinstance(translated, OSError)
     assert (translated.errno, translated.filename) == (errno.EIO, str(tmp_path / "state.db"))
     assert not list(tmp_path.iterdir())
+
+
+def test_failed_read_in_sqlite_is_corruption(tmp_path: Path) -> None:
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = sqlite3.SQLITE_IOERR_READ
+    assert isinstance(translate_error_or_abort(tmp_path / "state.db", error), CorruptData)
 
 
 @pytest.mark.parametrize("query", ["SELECT * FROM absent", "SELECT absent FROM sqlite_master"])

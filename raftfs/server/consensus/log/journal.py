@@ -225,11 +225,11 @@ class Journal:
 
     def read(self, stored: StoredEntries) -> list[bytes]:
         """Return the entries' data (blocking; any thread, but before their segment is deleted). Raises CorruptData."""
-        records = segments.read_records(self._segment_fd(stored.segment), stored.segment, stored.offsets)
+        path = segments.segment_path(self._directory, stored.segment)
+        records = segments.read_records(path, self._segment_fd(stored.segment), stored.segment, stored.offsets)
         found = []
         for index, (offset, record) in enumerate(zip(stored.offsets, records, strict=True), stored.first_index):
             if record is None or record.index != index:
-                path = segments.segment_path(self._directory, stored.segment)
                 raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
             found.append(bytes(record.data))
         return found
@@ -310,6 +310,8 @@ class Journal:
         """Remove the preallocated zeros from the last written segment. Return True if there were any."""
         (number, end), padded = self._written_end, self._padding_end
         self._padding_end = 0
+        if number <= self._last_corrupt_segment:  # it will be deleted, and an unreadable block cannot be truncated
+            return False
         if padded > end:
             os.ftruncate(self._segment_fd(number), end)
         return padded > end

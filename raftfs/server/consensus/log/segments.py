@@ -9,6 +9,9 @@ last write can leave any subset of its pages, even a good record after a bad one
 corruption only if there is proof that x was durable: a later record whose ``synced`` exceeds x, or a later segment.
 Otherwise it starts a torn tail, which holds no acknowledged entry and is truncated ("Protocol-Aware Recovery for
 Consensus-Based Storage", FAST 2018, section 3.3).
+
+A crash never makes a block unreadable, and such a block may hold acknowledged entries, so it never starts a torn tail.
+It is harmless only after the zeros that end the log.
 """
 
 from __future__ import annotations
@@ -19,13 +22,14 @@ import struct
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
 import google_crc32c
 import msgspec
 
 from raftfs.common.disk import portability
-from raftfs.common.disk.fsync import guard_read, guard_write, sync_data, write_all
+from raftfs.common.disk.fsync import guard_write, sync_data, write_all
+from raftfs.common.disk.read_errors import UnreadableData, open_checked, read_at, read_file, read_readable_blocks
 from raftfs.errors import CorruptData
 from raftfs.limits import COMMAND_BYTES_MAX, ENTRY_BYTES_MAX
 
@@ -76,7 +80,7 @@ def encode_header(number: int, *, base: bool = False) -> bytes:
 
 def is_base_segment(path: Path) -> bool:
     """Return True if the segment is marked as the start of the log. A corrupt header is left to ``read_segment``."""
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         return file.read(SEGMENT_HEADER_BYTES) == encode_header(segment_number(path), base=True)
 
 
@@ -104,20 +108,23 @@ def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0
     return None
 
 
-def read_records(fd: int, number: int, offsets: list[int]) -> list[SegmentRecord | None]:
+def read_records(path: Path, fd: int, number: int, offsets: list[int]) -> list[SegmentRecord | None]:
     """Read the records at ascending offsets with few system calls, after each of which a thread waits for the GIL."""
     start = offsets[0]
     *others, last = offsets
-    raw = os.pread(fd, last - start, start) if others else b""
+    raw = read_at(path, fd, last - start, start) if others else b""
     records = [decode_record(number, offset, raw, offset - start) for offset in others]
-    return [*records, _read_record(fd, number, last)]
+    return [*records, _read_record(path, fd, number, last)]
 
 
-def _read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:
-    raw = os.pread(fd, _FIRST_READ_BYTES, offset)
+def _read_record(path: Path, fd: int, number: int, offset: int) -> SegmentRecord | None:
+    try:
+        raw = read_at(path, fd, _FIRST_READ_BYTES, offset)
+    except UnreadableData:  # the bad block may follow this record
+        raw = read_at(path, fd, RECORD_HEADER_BYTES, offset)
     length = int.from_bytes(raw[:4], "little")
     if len(raw) - RECORD_HEADER_BYTES < length <= ENTRY_DATA_BYTES_MAX:
-        raw = os.pread(fd, RECORD_HEADER_BYTES + length, offset)
+        raw = read_at(path, fd, RECORD_HEADER_BYTES + length, offset)
     return decode_record(number, offset, raw)
 
 
@@ -127,19 +134,17 @@ def read_segment(path: Path, on_record: Callable[[SegmentRecord], None], *, last
     file and offset for any other defect."""
     number = segment_number(path)
     offset = SEGMENT_HEADER_BYTES
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         if file.read(SEGMENT_HEADER_BYTES) not in (encode_header(number), encode_header(number, base=True)):
             # A crash right after the file was created leaves an incomplete header and no durable record.
-            if last and not any(record.synced > 0 for record in _scan_records(number, path.read_bytes(), 0)):
+            if last and not any(record.synced > 0 for record in _scan_records(number, read_file(path), 0)):
                 return 0
             raise CorruptData(f"{path}: corrupt segment header at offset 0")
         while head := file.read(RECORD_HEADER_BYTES):
             length = int.from_bytes(head[:4], "little")
             record = decode_record(number, offset, head + file.read(min(length, ENTRY_DATA_BYTES_MAX)))
             if record is None:
-                file.seek(offset)
-                if not last or _NOT_ZERO.search(file.read()):  # padding is removed before the next segment starts
-                    _raise_if_corrupt(path, path.read_bytes(), offset, last=last)
+                _raise_if_corrupt(path, offset, is_padding=not any(head), last=last)
                 break
             on_record(record)
             offset = record.end_offset
@@ -152,7 +157,9 @@ def rewrite_records(fd: int, path: Path, start: int, end: int) -> None:
     An fsync alone is not enough. After a failed fsync, the kernel may mark pages as clean although they never reached
     the disk, and the next fsync would succeed without writing them.
     """
-    number, at, raw = segment_number(path), max(start, SEGMENT_HEADER_BYTES), os.pread(fd, end - start, start)
+    number = segment_number(path)
+    raw = read_at(path, fd, end - start, start)
+    at = max(start, SEGMENT_HEADER_BYTES)
     while at < end:  # the kernel may have dropped such pages from its cache since the segment was read
         record = decode_record(number, at, raw, at - start)
         if record is None:
@@ -166,32 +173,36 @@ def rewrite_records(fd: int, path: Path, start: int, end: int) -> None:
 def verify_segment(path: Path, last: int | None) -> int:
     """Verify a segment up to the record at offset ``last`` (None: all), bypassing the page cache; return the bytes
     verified. Raises CorruptData with file and offset, FileNotFoundError if it was deleted, or another OSError."""
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         portability.drop_page_cache(file.fileno())
         if last is None:
             last = os.fstat(file.fileno()).st_size - 1
         number, offset = segment_number(path), SEGMENT_HEADER_BYTES
-        if _read_bytes(path, file, offset) not in (encode_header(number), encode_header(number, base=True)):
+        if file.read(offset) not in (encode_header(number), encode_header(number, base=True)):
             raise CorruptData(f"{path}: corrupt segment header at offset 0")
         while offset <= last:
-            head = _read_bytes(path, file, RECORD_HEADER_BYTES)
+            head = file.read(RECORD_HEADER_BYTES)
             length = int.from_bytes(head[:4], "little")
-            record = decode_record(number, offset, head + _read_bytes(path, file, min(length, ENTRY_DATA_BYTES_MAX)))
+            record = decode_record(number, offset, head + file.read(min(length, ENTRY_DATA_BYTES_MAX)))
             if record is None:
                 raise CorruptData(f"{path}: corrupt record at offset {offset}")
             offset = record.end_offset
     return offset
 
 
-def _read_bytes(path: Path, file: BinaryIO, size: int) -> bytes:
-    with guard_read(path, file.tell()):
-        return file.read(size)
-
-
-def _raise_if_corrupt(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
-    """Raise CorruptData if there is proof that the bad record at ``offset`` was once durable."""
-    if not last:
+def _raise_if_corrupt(path: Path, offset: int, *, is_padding: bool, last: bool) -> None:
+    """Raise CorruptData if there is proof that the bad record at ``offset`` was once durable, or if an unreadable
+    block may hide that proof. ``is_padding``: only zeros are in place of its header."""
+    if not last:  # padding is removed before the next segment starts
         raise CorruptData(f"{path}: corrupt record at offset {offset}, and newer segments exist")
+    try:
+        raw = read_file(path)
+    except UnreadableData as error:
+        if not is_padding or error.offset < offset + RECORD_HEADER_BYTES:
+            raise
+        raw = read_readable_blocks(path)
+        if _NOT_ZERO.search(raw, offset):
+            raise
     proof = next(
         (record for record in _scan_records(segment_number(path), raw, offset + 1) if record.synced > offset), None
     )

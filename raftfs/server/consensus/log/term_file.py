@@ -21,6 +21,7 @@ import google_crc32c
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, read_at
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData
 
@@ -45,7 +46,10 @@ class TermFile:
         self._path, self._read_only = path, read_only
         self.corrupt_offsets: list[int] = []
         """offsets of the slots that could not be read when the file was opened"""
-        fresh = not path.exists() or path.stat().st_size == 0
+        try:
+            fresh = path.stat().st_size == 0
+        except FileNotFoundError:  # ``exists`` can also hide an I/O error
+            fresh = True
         if fresh and not may_create:
             raise CorruptData(
                 f"{path}: the Raft term and vote are missing (from offset 0 on), although this node has run before. "
@@ -117,7 +121,10 @@ class TermFile:
             self._write(self._vote)
 
     def _read_slot(self, slot: int) -> TermAndVoteRecord | None:
-        raw = os.pread(self._fd, _SLOT_BYTES, slot * _SLOT_BYTES)
+        try:
+            raw = read_at(self._path, self._fd, _SLOT_BYTES, slot * _SLOT_BYTES)
+        except UnreadableData:
+            return None
         if len(raw) < _HEADER.size:
             return None
         magic, crc, length = _HEADER.unpack_from(raw)

@@ -16,6 +16,7 @@ import google_crc32c
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, read_file
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.thread_pool import start_in_thread, to_thread
 from raftfs.server.consensus.messages import LogPosition
@@ -55,8 +56,8 @@ class LogPositionFile:
 
     def _read(self) -> _PositionFileContent:
         try:
-            stored = msgspec.json.decode(self._path.read_bytes(), type=_ChecksummedContent)
-        except (FileNotFoundError, *UNDECODABLE):
+            stored = msgspec.json.decode(read_file(self._path), type=_ChecksummedContent)
+        except (FileNotFoundError, UnreadableData, *UNDECODABLE):
             return _PositionFileContent()
         return stored.content if stored == _ChecksummedContent.from_content(stored.content) else _PositionFileContent()
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,7 @@ import google_crc32c
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import read_file
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData
@@ -60,9 +62,9 @@ class RejoinFile(RejoinState):
     def __init__(self, data_dir: Path, reclaim_space: Callable[[], bool] = lambda: False) -> None:
         self._path, self._reclaim_space = data_dir / FILE_NAME, reclaim_space
         self.content: RejoinRecord | None = None
-        if self._path.exists():
+        with suppress(FileNotFoundError):  # ``exists`` can also hide an I/O error
             try:
-                stored = msgspec.json.decode(self._path.read_bytes(), type=_ChecksummedRecord)
+                stored = msgspec.json.decode(read_file(self._path), type=_ChecksummedRecord)
             except UNDECODABLE as error:
                 raise CorruptData(f"{self._path} is corrupt at offset 0: {error}") from error
             if stored != _ChecksummedRecord.from_content(stored.content):

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, read_file
 from raftfs.server.consensus.log.membership import Configuration, MemberRecord
 
 log = logging.getLogger(__name__)
@@ -42,8 +42,13 @@ class AddressBook:
         assert self.own is not None
         file = data_dir / _ABANDONED_FILE
         saved: list[str] = []
-        with suppress(FileNotFoundError):
-            saved = file.read_text(encoding="utf-8", errors="replace").splitlines(keepends=True)
+        is_unreadable = False  # then it may name any address
+        try:
+            saved = read_file(file).decode(errors="replace").splitlines(keepends=True)
+        except FileNotFoundError:
+            pass
+        except UnreadableData:
+            is_unreadable = True
         own = stored.get(self._me)
         is_relocated = own is not None and own.uuid == uuid and own.peer != self.own.peer
         lines = []
@@ -55,10 +60,10 @@ class AddressBook:
                     self._unconfirmed.add(member.id)
                 continue
             line = f"{self.own.peer} does not use {member.peer} for {member.id}\n"
-            if is_relocated or line in saved:
+            if is_relocated or is_unreadable or line in saved:
                 self._abandoned.add((member.id, member.peer))
                 lines.append(line)
-        if lines != saved:
+        if is_unreadable or lines != saved:
             fsync.write_durably(file, "".join(lines).encode())
 
     def record_peer(self, member: MemberRecord, peer: str | None) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from itertools import islice
 
 from raftfs import limits
+from raftfs.common.disk.read_errors import DiskFailed
 from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing, ChunkStore, ChunkUnreadable
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.context import ServiceContext
@@ -57,8 +58,9 @@ class ChunkScrubber:
         for digest in digests:
             try:
                 size += self._store.verify(digest)
-            except ChunkUnreadable:
-                pass  # the store reports it
+            except ChunkUnreadable as error:  # the store reports it
+                if isinstance(error.__cause__, DiskFailed):
+                    raise error.__cause__ from None
             except ChunkMissing:
                 if not self._store.try_restore_quarantined(digest):
                     absent.append(digest)

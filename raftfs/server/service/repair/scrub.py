@@ -4,7 +4,8 @@ Every byte is read from the disk itself and verified against its checksum, at th
 chunk is quarantined, and backfill replaces it. A corrupt small content is fetched immediately. A corrupt log segment is
 deleted once its entries are durable in the database. A corrupt database is replaced by a state snapshot from the
 leader, and the node serves no reads until then. If no member can provide one, single flipped bits are corrected. The
-same repair starts as soon as a query meets a corrupt page.
+same repair starts as soon as a query meets a corrupt page. An unreadable block is corruption too, but if the whole disk
+has failed, the node repairs nothing and stops.
 """
 
 from __future__ import annotations
@@ -23,6 +24,13 @@ from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import (
+    DISK_ERRNOS,
+    DiskFailed,
+    UnreadableData,
+    raise_for_metadata_error,
+    require_working_disk,
+)
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs.models import Damage, ScrubReport
@@ -195,6 +203,8 @@ class Scrub:
     async def _run_pass_or_log(self) -> None:
         try:
             await self._run_pass()
+        except DiskFailed as error:
+            self._consensus.fail(error)
         except RaftfsError as error:
             _log.warning("the scrub was interrupted and will resume: %s", error.detail)
         except Exception:
@@ -213,8 +223,14 @@ class Scrub:
             progress.part, progress.place = "chunks", ""
         slot = _last_digest(progress)[0]
         while slot < FOLDERS:
-            slot = await self._read(partial(self._chunks.skip_empty_slots, slot))
-            await self._scrub_slot(slot)
+            try:
+                slot = await self._read(partial(self._chunks.skip_empty_slots, slot))
+                await self._scrub_slot(slot)
+            except UnreadableData as error:  # of a directory or an inode, which only a file system check can repair
+                _log.error("%s. Check the file system", error.detail)
+                if (error.detail, None) not in progress.damages:
+                    progress.damages.append((error.detail, None))
+                    progress.found += 1
             slot += 1
         progress.part, progress.last_ms, progress.hurried = "done", self._clock.wall_ms(), False
         await self._save_progress()
@@ -333,6 +349,8 @@ class Scrub:
         place. The node then restarts, which ends this service."""
         _log.error("%s: this member serves no reads until its database is repaired", error.detail)
         self._consensus.invalidate_state(f"{error.detail}; waiting for a state snapshot from another member")
+        # SQLite reports a read from a failed disk as corruption.
+        await self._read(partial(self._workers.run, require_working_disk, self._database_path.parent))
         await self._save_progress()  # a start reads few pages, so after a crash this pass must find the corruption
         corruptions = self._pass.damages
         corruptions.append((error.detail, None))
@@ -392,15 +410,17 @@ class Scrub:
 
     async def _read(self, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``read``, which verifies some data. Running out of file descriptors or memory is not
-        corruption, so it is then retried."""
+        corruption, so it is then retried. Raises CorruptData or DiskFailed."""
         if self._clock.monotonic() - self._last_saved_s >= self.save_s:
             await self._save_progress()
         while True:
             try:
                 return await read()
-            except FileNotFoundError:
+            except (FileNotFoundError, DiskFailed):
                 raise
             except (OSError, MemoryError) as error:
+                if isinstance(error, OSError) and error.errno in DISK_ERRNOS:  # from a call other than a read
+                    await self._workers.run(raise_for_metadata_error, error, self._database_path)
                 _log.warning("scrub: a read failed and will be retried: %s", error)
                 await asyncio.sleep(self.retry_s)
 

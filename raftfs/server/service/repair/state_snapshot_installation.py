@@ -18,6 +18,7 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import UnreadableData, open_checked, read_at, read_file, require_working_disk
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData
 from raftfs.server.consensus import NO_OP, Journal
@@ -101,7 +102,7 @@ def _install_checksums(fetched: PageChecksums, state: Path) -> None:
     if target.exists() or not fetched.path.exists():
         return
     with state.open("r+b") as file:
-        page = file.read(PAGE_BYTES)
+        page = read_at(state, file.fileno(), PAGE_BYTES, 0)
         if fetched.read(1, 1) == (page_checksum(1, _with_journal_mode(page, _ROLLBACK_MODE)),):
             with fsync.guard_write(state):
                 fsync.write_all(file.fileno(), _WAL_MODE, _JOURNAL_MODE.start)
@@ -134,9 +135,11 @@ def verify_pending_state_snapshot(data_dir: Path) -> bool:
 def _load_snapshot_ready_marker(directory: Path) -> _SnapshotReadyMarker | None:
     path = directory / "ready.json"
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_SnapshotReadyMarker)
+        return msgspec.json.decode(read_file(path), type=_SnapshotReadyMarker)
     except FileNotFoundError:
         return None
+    except UnreadableData as error:
+        raise CorruptData(f"{error.detail}; delete the directory {directory}") from error
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt at offset 0: {error}; delete the directory {directory}") from error
 
@@ -152,6 +155,7 @@ def _is_snapshot_intact(incoming: Path, ready: _SnapshotReadyMarker, *, verify_a
             return False
         applied = read_state_snapshot_position(incoming)
     except CorruptData:
+        require_working_disk(incoming.parent)  # SQLite reports a read from a failed disk as corruption
         return False
     return (applied.index, applied.term) == (ready.index, ready.term)
 
@@ -184,7 +188,7 @@ def read_state_snapshot_position(path: Path) -> AppliedLogPosition:
 
 def hash_file(path: Path) -> bytes:
     hasher = blake3()
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         while block := file.read(limits.SNAPSHOT_PIECE_BYTES):
             hasher.update(block)
     return hasher.digest()

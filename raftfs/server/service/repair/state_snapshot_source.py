@@ -13,6 +13,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits
+from raftfs.common.disk.read_errors import UnreadableData, open_checked
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData, InvalidRequest, NotFound
 from raftfs.server.service.context import ServiceContext
@@ -170,6 +171,17 @@ class StateSnapshotSource:
             return await self._workers.run(_read_piece, self._directory / f"{request.number}.db", request.offset)
         except FileNotFoundError:
             raise gone from None
+        except UnreadableData as error:
+            log.error("%s; discarding this state snapshot", error.detail)
+            await self._discard(snapshot)
+            self._on_corruption()
+            raise gone from None
+
+    async def _discard(self, snapshot: StateSnapshotInfo) -> None:
+        async with self._files_lock:
+            if self._snapshot is snapshot:
+                self._snapshot = None
+                await self._workers.run(shutil.rmtree, self._directory, ignore_errors=True)
 
     async def run_round(self) -> None:
         """Update the retention of the log, and delete the snapshot if no member needs it. The snapshot must not outlive
@@ -177,9 +189,7 @@ class StateSnapshotSource:
         await self._retention.run_round()
         if self._files_lock.locked() or self._snapshot is None or self._is_needed(self._snapshot):
             return
-        async with self._files_lock:
-            self._snapshot = None
-            await self._workers.run(shutil.rmtree, self._directory, ignore_errors=True)
+        await self._discard(self._snapshot)
 
     def _is_needed(self, snapshot: StateSnapshotInfo) -> bool:
         # Wait longer for a member that may resume after a restart, or whose link takes long for one piece.
@@ -191,7 +201,7 @@ class StateSnapshotSource:
 def _hash_file_and_pieces(path: Path) -> tuple[bytes, bytes]:
     whole = blake3()
     piece_digests = []
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         while piece := file.read(limits.SNAPSHOT_PIECE_BYTES):
             whole.update(piece)
             piece_digests.append(hash_piece(piece))
@@ -199,6 +209,6 @@ def _hash_file_and_pieces(path: Path) -> tuple[bytes, bytes]:
 
 
 def _read_piece(path: Path, offset: int) -> bytes:
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         file.seek(offset)
         return file.read(limits.SNAPSHOT_PIECE_BYTES)

@@ -12,12 +12,12 @@ import os
 import sqlite3
 from array import array
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import BLOCK_BYTES, UnreadableData, block_start, is_unreadable, read_at
 from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PackLocation, PackReader, padded_record_size
 
 _OFFSET_BITS: Final = 32
@@ -98,10 +98,7 @@ def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
     try:
         size, budget, has_written = os.fstat(file).st_size, limits.WIPE_STEP_BYTES_MAX, False
         for start, stop in gaps:
-            if length := _length_unless_zeroed(file, start, min(stop, size)):
-                has_written = True
-                with fsync.guard_write(path):
-                    fsync.write_all(file, bytes(length), start)
+            has_written |= _wipe_gap(path, file, start, min(stop, size))
             budget -= max(stop - start, limits.WIPE_STEP_BYTES_MAX // limits.WIPE_STEP_PAGES_MAX)
             if budget <= 0:
                 break
@@ -112,10 +109,19 @@ def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
         os.close(file)
 
 
-def _length_unless_zeroed(file: int, start: int, stop: int) -> int:
-    """Return the length of a range, or 0 if it is all zeros. An unreadable range counts as dirty."""
-    length = max(stop - start, 0)
-    with suppress(OSError):
-        if os.pread(file, length, start).count(0) == length:
-            return 0
-    return length
+def _wipe_gap(path: Path, file: int, start: int, stop: int) -> bool:
+    """Overwrite a range with zeros. Return False if it has only zeros already."""
+    if stop <= start:
+        return False
+    try:
+        if read_at(path, file, stop - start, start).count(0) == stop - start:
+            return False
+    except UnreadableData:
+        # Such a block can only be overwritten as a whole. The other contents in it are corrupt already.
+        if is_unreadable(path, start):
+            start = block_start(start)
+        if is_unreadable(path, stop - 1):
+            stop = block_start(stop - 1) + BLOCK_BYTES
+    with fsync.guard_write(path):
+        fsync.write_all(file, bytes(stop - start), start)
+    return True

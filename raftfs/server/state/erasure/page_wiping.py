@@ -10,7 +10,6 @@ stays valid no matter which of its sectors reach the disk, and a crash needs no 
 
 from __future__ import annotations
 
-import os
 import struct
 from array import array
 from collections.abc import Callable, Iterator
@@ -22,6 +21,7 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import read_at
 from raftfs.server.state.storage.page_checksums import (
     LOCK_PAGE,
     PAGE_BYTES,
@@ -111,8 +111,7 @@ class _DatabaseFile:
     def _read_verified_page(self, page: int) -> bytes:
         """Read a page and verify its checksum: corruption must not make used bytes look unused."""
         offset = (page - 1) * PAGE_BYTES
-        with fsync.guard_read(self._database, offset):
-            data = os.pread(self._fd, PAGE_BYTES, offset)
+        data = read_at(self._database, self._fd, PAGE_BYTES, offset)
         if page_checksum(page, data) != self._sums.read(page, 1)[0]:
             raise CorruptPage.at_offset(self._database, page, offset)
         return data

@@ -15,6 +15,7 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.read_errors import block_start, find_unreadable_block
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.common.disk.write_tracking import WriteTracker, probe_directory
 from raftfs.compatibility.formats import Since
@@ -86,17 +87,24 @@ class PackWriter(PackReader):
         """The corruption that entries and repacking have found, by content id."""
         self.writes = WriteTracker()
         self._unwritable_pack: Path | None = None
+        self._pack_with_unreadable_end: int | None = None
         self._load_newest_pack()
+        self.start_new_pack_if_incomplete()
 
     def _load_newest_pack(self) -> None:
         known = load_pack_rows(self._db)
         number, size, synced, crc = known[-1] if known else (1, 0, 0, 0)
-        is_usable = not self.is_missing_or_truncated(number, size)
+        is_usable = number != self._pack_with_unreadable_end and not self.is_missing_or_truncated(number, size)
         self._packs = [_PendingPack(number, size, synced, crc, size) if is_usable else _PendingPack(number + 1)]
 
     def start_new_pack_if_incomplete(self) -> None:
-        """Start a new pack if the newest one is missing or truncated. No records may be pending."""
-        if self.is_missing_or_truncated(self.newest_pack_number, self._packs[-1].size):
+        """Start a new pack if the newest one is missing or truncated, or if an append would meet an unreadable block.
+        No records may be pending."""
+        pack = self._packs[-1]
+        if self.is_missing_or_truncated(pack.number, pack.size):
+            self._load_newest_pack()
+        elif pack.size and find_unreadable_block(self.path(pack.number), block_start(pack.size)) is not None:
+            self._pack_with_unreadable_end = pack.number
             self._load_newest_pack()
 
     def on_corruption(self, error: CorruptContent) -> None:

@@ -23,12 +23,14 @@ from typing import Final, NamedTuple, TypeVar
 
 import google_crc32c
 
-from raftfs.common.disk import fsync, portability
+from raftfs.common.disk import portability
 from raftfs.common.disk.cached_reads import ByteRange, CachedReads, NotCached
+from raftfs.common.disk.folios import FOLIO_BYTES_MAX, round_up_to_folio
+from raftfs.common.disk.read_errors import BLOCK_BYTES, DISK_ERRNOS, block_start, is_unreadable, open_checked, read_at
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.active_format import active_format
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
+from raftfs.server.state.storage.page_checksums import sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.read_hooks import FileHook, VirtualFile
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
@@ -183,8 +185,14 @@ class PackReader:
             file, path = self._open_pack(location.number)
         except FileNotFoundError as error:
             raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
-        with fsync.guard_read(path, location.offset):
+        try:
             record = self._read_bytes(file, path, size, location.offset)
+        except OSError as error:
+            if error.errno not in DISK_ERRNOS:
+                raise
+            record = b""
+        if len(record) < size:  # find out why
+            record = read_at(path, file, size, location.offset, self._pread)
         data = record[_CHECKSUM.size :]
         if len(record) < size or _CHECKSUM.unpack_from(record)[0] != _checksum(content, data):
             raise CorruptData(f"{path} is corrupt at offset {location.offset}")
@@ -224,8 +232,8 @@ class PackReader:
         runs: list[list[int]] = []  # [pack number, start, stop]
         for number, offset, length in map(PackLocation.decode, sorted(stored)):
             if not runs or runs[-1][0] != number or offset > runs[-1][2] + _READ_BYTES:
-                runs.append([number, offset - offset % PAGE_BYTES, 0])
-            runs[-1][2] = -(-(offset + _CHECKSUM.size + length) // PAGE_BYTES) * PAGE_BYTES
+                runs.append([number, offset - offset % FOLIO_BYTES_MAX, 0])
+            runs[-1][2] = round_up_to_folio(offset + _CHECKSUM.size + length)
         for number, start, stop in runs:
             with suppress(FileNotFoundError):  # the next read reports it
                 portability.drop_page_cache(self._open_pack(number)[0], start, stop - start)
@@ -315,15 +323,17 @@ def iter_pack_blocks(path: Path, start: int, stop: int) -> Iterator[tuple[int, b
     """Yield the bytes [start, stop) of a pack in parts, each with its offset."""
     if start >= stop:
         return
-    with path.open("rb") as file:
+    with open_checked(path) as file:
         for offset in range(start, stop, _READ_BYTES):
-            file.seek(offset)
-            with fsync.guard_read(path, offset):
-                yield offset, file.read(min(_READ_BYTES, stop - offset))
+            yield offset, read_at(path, file.fileno(), min(_READ_BYTES, stop - offset), offset)
 
 
 def truncate_pack(path: Path, size: int) -> None:
     with suppress(FileNotFoundError):
+        if path.stat().st_size <= size:
+            return
+        if size % BLOCK_BYTES and is_unreadable(path, size):  # it cannot be cut in the middle
+            size = block_start(size) + BLOCK_BYTES
         if path.stat().st_size > size:
             os.truncate(path, size)
 

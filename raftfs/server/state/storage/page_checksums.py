@@ -26,6 +26,8 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.common.disk import fsync, portability
+from raftfs.common.disk.folios import round_up_to_folio
+from raftfs.common.disk.read_errors import find_unreadable_block, open_checked, read_at
 from raftfs.errors import CorruptData
 
 PAGE_BYTES: Final = 4096
@@ -92,6 +94,13 @@ def sidecar_path(database: Path, suffix: str) -> Path:
     return database.with_name(database.name + suffix)
 
 
+def remove_unreadable_wal_index(database: Path) -> None:
+    """SQLite rebuilds the index when it opens a database that is not in use, but fails on an unreadable block of it."""
+    index = sidecar_path(database, "-shm")
+    if find_unreadable_block(index) is not None:
+        index.unlink()
+
+
 def read_wal_state(database: Path) -> WalState:
     """Return the WAL's salts and its number of valid frames. Some connection must be in a read transaction."""
     wal = sidecar_path(database, "-wal")
@@ -113,7 +122,7 @@ class PageChecksums:
 
     def has_no_checkpointed_pages(self) -> bool:
         """Return True if no page was checkpointed yet, so the database file may not be valid. Raises CorruptData."""
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             return self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages == 0
 
     def verify_offline(self, wal: WalState, pages_max: int | None = None) -> bool:
@@ -123,7 +132,7 @@ class PageChecksums:
         ``pages_max``: unless the WAL is truncated, verify only this many pages from the start, and the last page, which
         shows whether the database or this file is truncated.
         """
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             header = self._newest_header(file.read(_CHECKSUMS_OFFSET))
         lost = wal.salts == header.salts and wal.frames < header.frames
         skipped = set() if lost else _superseded_pages(self._valid_frame_headers(wal.frames), header.pages)
@@ -158,10 +167,13 @@ class PageChecksums:
     def verify_online(self, fd: int, first: int, count: int) -> int:
         """Verify up to ``count`` pages of an open database, starting at page ``first``, and return the number verified.
 
-        The reads bypass the page cache. No checkpoint may run meanwhile. ``fd``: an open descriptor of the database,
-        because opening and closing one here would drop SQLite's locks. Raises CorruptData with file and offset.
+        Successive calls from page 1 on bypass the page cache. No checkpoint may run meanwhile. ``fd``: an open
+        descriptor of the database, because opening and closing one here would drop SQLite's locks. Raises CorruptData
+        with file and offset.
         """
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
+            if first == 1:
+                portability.drop_page_cache(file.fileno())
             count = min(count, self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages - first + 1)
             if count <= 0:
                 return 0
@@ -200,7 +212,7 @@ class PageChecksums:
                 corrected.append(corruption.page)
 
     def _correct_page(self, fd: int, page: int) -> bool:
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             header, (stored,) = self._newest_header(file.read(_CHECKSUMS_OFFSET)), _read_checksums(file, page, 1)
         offset = (page - 1) * PAGE_BYTES
         data = _read_uncached(self._database, fd, offset, PAGE_BYTES)
@@ -217,7 +229,7 @@ class PageChecksums:
 
     def load(self) -> array[int]:
         """Return the checksums of all pages. Raises CorruptData."""
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             checksums = array("I", [0]) * self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages
             file.readinto(checksums)  # the rest stays 0; see ``_read_checksums``
         if sys.byteorder == "big":
@@ -225,12 +237,12 @@ class PageChecksums:
         return checksums
 
     def read(self, first: int, count: int) -> tuple[int, ...]:
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             return _read_checksums(file, first, count)
 
     def _written_frame_headers(self) -> Iterator[tuple[int, int]]:
         """Yield the ``FRAME_HEADER`` of each frame that was written since the WAL was last reused."""
-        with suppress(FileNotFoundError), sidecar_path(self._database, "-wal").open("rb") as file:
+        with suppress(FileNotFoundError), open_checked(sidecar_path(self._database, "-wal")) as file:
             salts = file.read(WAL_HEADER_BYTES)[_WAL_SALTS]
             while len(frame := file.read(FRAME_HEADER.size)) == FRAME_HEADER.size and frame[_FRAME_SALTS] == salts:
                 yield FRAME_HEADER.unpack(frame)
@@ -255,10 +267,13 @@ class PageChecksums:
             fsync.write_all(file.fileno(), sums, _checksum_offset(first))
 
     def reserve(self, pages: int) -> None:
-        """Extend the file to hold ``pages`` checksums. Raises OSError, changing nothing, if the disk is full."""
+        """Extend the file to hold ``pages`` checksums. Raises OSError, changing nothing, if the disk is full, and
+        UnreadableData for a block that a checkpoint would fail to update."""
         fd = os.open(self.path, os.O_RDWR)
         try:
             size, needed = os.fstat(fd).st_size, _CHECKSUMS_OFFSET + pages * _CHECKSUM.size
+            for offset in (0, min(size, needed) - 1):  # the blocks that are written in part
+                read_at(self.path, fd, 1, max(offset, 0))
             if size < needed:
                 with fsync.guard_write(self.path):
                     os.pwrite(fd, bytes(needed - size), size)
@@ -269,7 +284,7 @@ class PageChecksums:
         """Durably store the ``checksums`` of all pages, of which only the pages in the WAL have ``changed``. These must
         include the pages from earlier checkpoints of the same WAL, because a crash may have preserved the earlier
         header but not its checksums."""
-        with self.path.open("rb") as file:
+        with open_checked(self.path) as file:
             old = self._newest_header(file.read(_CHECKSUMS_OFFSET))
         header = _ChecksumFileHeader(old.generation + 1, wal.salts, wal.frames, len(checksums))
         self._write_checksums_and_header(header, _encode_changed_blocks(checksums, changed))
@@ -302,17 +317,18 @@ class PageChecksums:
         """Yield the ``FRAME_HEADER`` of each of the first ``frames`` of the WAL."""
         if not frames:
             return
-        with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
+        wal = sidecar_path(self._database, "-wal")
+        with open_checked(wal) as file:
             for first in range(0, frames, FRAMES_PER_READ):
                 size = min(FRAMES_PER_READ, frames - first) * FRAME_BYTES
-                block = os.pread(file.fileno(), size, WAL_HEADER_BYTES + first * FRAME_BYTES)
+                block = read_at(wal, file.fileno(), size, WAL_HEADER_BYTES + first * FRAME_BYTES)
                 yield from _WHOLE_FRAME.iter_unpack(block)
 
     def _compute_checksums(self, start: int, last: int) -> Iterator[tuple[int, list[int]]]:
         """Yield (first page, checksums) in batches for the pages from ``start`` to ``last`` of the database file."""
         if last < start:
             return
-        with self._database.open("rb") as file:
+        with open_checked(self._database) as file:
             file.seek((start - 1) * PAGE_BYTES)
             for first in range(start, last + 1, _PAGES_PER_READ):
                 count = min(_PAGES_PER_READ, last + 1 - first)
@@ -383,15 +399,15 @@ def _read_checksums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
     return struct.unpack(f"<{count}I", file.read(count * _CHECKSUM.size).ljust(count * _CHECKSUM.size, b"\0"))
 
 
-def read_stored_checksum(fd: int, page: int, read_at: Callable[[int, int, int], bytes]) -> int:
+def read_stored_checksum(fd: int, page: int, pread: Callable[[int, int, int], bytes]) -> int:
     """Return the checksum of a page from the open checksum file; 0 past its end. Raises OSError."""
-    return int.from_bytes(read_at(fd, _CHECKSUM.size, _checksum_offset(page)), "little")
+    return int.from_bytes(pread(fd, _CHECKSUM.size, _checksum_offset(page)), "little")
 
 
 def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
-    portability.drop_page_cache(fd, offset, size)
-    with fsync.guard_read(path, offset):
-        return os.pread(fd, size, offset)
+    """A folio that begins before ``offset`` stays cached: the preceding call has just read it from the disk."""
+    portability.drop_page_cache(fd, offset, round_up_to_folio(offset + size) - offset)
+    return read_at(path, fd, size, offset)
 
 
 def _encode_changed_blocks(checksums: array[int], changed: Iterable[int]) -> Iterator[tuple[int, bytes]]:

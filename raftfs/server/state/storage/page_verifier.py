@@ -21,6 +21,7 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.common.disk import portability
+from raftfs.common.disk.read_errors import read_at
 from raftfs.errors import CorruptData, Unavailable
 from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
 from raftfs.server.state.storage.read_hooks import FileHook, OpenedFiles, PageCheck
@@ -161,7 +162,7 @@ class PageVerifier:
         derive from a corrupt page. No checkpoint may run meanwhile. Raises CorruptPage."""
         for page in set(pages) - self._possibly_torn - {LOCK_PAGE}:
             offset = (page - 1) * PAGE_BYTES
-            data = os.pread(self.fd, PAGE_BYTES, offset)
+            data = read_at(self._database, self.fd, PAGE_BYTES, offset)
             if data and page <= len(self._checksums) and not self._is_known_version(page, data):
                 raise CorruptPage.at_offset(self._database, page, offset)
 

@@ -144,7 +144,7 @@ class FileHook:
         try:
             return 0 if self.check.recheck(read, offset) else sqlite3.SQLITE_CORRUPT
         except OSError:
-            return status or sqlite3.SQLITE_IOERR_READ
+            return status or sqlite3.SQLITE_IOERR
 
     def read_other_size(self, buffer: int, size: int, offset: int) -> int:
         """Serve a read that is not of one whole page, and return SQLite's status."""
@@ -160,8 +160,9 @@ class FileHook:
         return status
 
 
-def _read_page(file: int, buffer: int, size: int, offset: int, failed: int = sqlite3.SQLITE_IOERR_READ) -> int:
-    """The replacement of ``xRead``. ``failed`` is an argument because the module's globals vanish at shutdown."""
+def _read_page(file: int, buffer: int, size: int, offset: int, failed: int = sqlite3.SQLITE_IOERR) -> int:
+    """The replacement of ``xRead``. ``failed`` is an argument because the module's globals vanish at shutdown. It is
+    not SQLITE_IOERR_READ, which stands for an unreadable block."""
     try:
         hook = _hooks[file]
         if size != PAGE_BYTES:

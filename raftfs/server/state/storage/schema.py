@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private, remove_world_access
+from raftfs.common.disk.read_errors import UnreadableData, find_unreadable_block
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
@@ -41,7 +42,14 @@ from raftfs.server.state.storage.packs import (
     find_packs_with_lost_tails,
     load_pack_rows,
 )
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
+from raftfs.server.state.storage.page_checksums import (
+    PAGE_BYTES,
+    PageChecksums,
+    WalState,
+    read_wal_state,
+    remove_unreadable_wal_index,
+    sidecar_path,
+)
 from raftfs.server.state.storage.page_verifier import PageVerifier, find_verifier
 from raftfs.server.state.storage.read_hooks import (
     HooksUnavailable,
@@ -61,6 +69,7 @@ INTEGER_MAX: Final = 2**63 - 1
 SQLITE_ERRORS: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
 """The exceptions that opening a database can raise. The message about a corrupt schema may quote undecodable bytes."""
 
+_UNREADABLE_CODES: Final = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR | 33 << 8)  # SQLITE_IOERR_CORRUPTFS
 _APPLICATION_ID: Final = 0x52465331  # "RFS1"
 _BUSY_TIMEOUT_S: Final = 1.0  # only a checkpoint waits for readers; on timeout, the WAL is fsynced instead
 _STATEMENT_CACHE_SIZE: Final = 384
@@ -279,6 +288,8 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
         with suppress(OSError):  # SQLite reports errors better, and gives its WAL files the same permissions
             open_private(path, "xb").close()
     else:
+        remove_unreadable_wal_index(path)
+        _truncate_unreadable_wal(path)
         if sums.path.exists():
             _verify_pages(path, sums, None if vfs is None else STATE_STARTUP_PAGES)
         else:
@@ -305,6 +316,19 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
         _close_without_checkpoint(db, path)
         raise
     return db
+
+
+def _truncate_unreadable_wal(path: Path) -> None:
+    """Cut the WAL off at its first unreadable block. SQLite ends it at a frame with wrong bytes by itself."""
+    wal = sidecar_path(path, "-wal")
+    offset = find_unreadable_block(wal)
+    if offset is None:
+        return
+    log.warning("%s cannot be read at offset %d; truncated it, and the Raft log supplies the changes", wal, offset)
+    with wal.open("r+b") as file:
+        with fsync.guard_write(wal):
+            file.truncate(offset)
+        fsync.sync_data(file.fileno(), wal)
 
 
 def _verify_schema_pages(db: StateConnection, path: Path) -> None:
@@ -448,6 +472,8 @@ def checkpoint_wal(db: StateConnection, path: Path, *, wait: bool) -> bool:
         if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
             db.packs.on_wal_emptied()
             db.verifier.wal.update()  # for ``WalChecksums.position``, which must not wait for the next commit
+    except UnreadableData as error:
+        raise db.verifier.report_and_wrap(error) from error
     except SQLITE_ERRORS as error:
         raise translate_error_or_abort(path, error) from error
     return True
@@ -617,7 +643,8 @@ def _read_pragma(db: sqlite3.Connection, name: str) -> int:
 
 def translate_error_or_abort(path: Path, error: Exception) -> Exception:
     """Return the exception to raise for a SQLite error: CorruptData, StorageFull, OSError for an I/O error, or the
-    error itself if it is a bug. The CorruptData is a StateCorrupt if this process has the writer.
+    error itself if it is a bug. The CorruptData is a StateCorrupt if this process has the writer. A failed read is
+    CorruptData too, so a repair must begin with ``require_working_disk``.
 
     Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
     data that never reached the disk.
@@ -631,6 +658,8 @@ def translate_error_or_abort(path: Path, error: Exception) -> Exception:
     # SQLite reports a lack of space for the WAL index as an I/O error.
     if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
         return StorageFull(f"no space left for {path}", outcome="unknown")
+    if code in _UNREADABLE_CODES:  # newer releases of SQLite report most of these as SQLITE_CORRUPT themselves
+        primary = sqlite3.SQLITE_CORRUPT
     if primary in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN):
         reason = _probe_disk(path)
         if code == sqlite3.SQLITE_IOERR_WRITE and not isinstance(reason, StorageFull):
