@@ -46,6 +46,7 @@ need smbd samba
 need ssh openssh-client
 need sshd openssh-server
 need starman starman
+need systemd-analyze systemd
 need systemd-nspawn systemd-container
 need unzip unzip
 need vim vim
