@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -11,14 +12,25 @@ from raftfs.fault_injection.slow_disk import FAST, DiskModel, SlowDisk, SlowDisk
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster
 from tests.support.host_resources import skip_unsupported
+from tests.support.sandbox import as_root
+
+
+class _ServiceDisk(SlowDisk):
+    """A disk that a test can also control from within the sandbox."""
+
+    def evict_cache(self, *skipped: str) -> None:
+        as_root(super().evict_cache, *skipped)
 
 
 def slow_disk(path: Path, model: DiskModel = FAST, **options: Any) -> SlowDisk:
     """Return a disk for a ``with`` block, or skip the test if this machine cannot provide one."""
+    path.parent.mkdir(parents=True, exist_ok=True)
     try:
-        return SlowDisk(path, model, **options)
+        disk = as_root(_ServiceDisk, path, model, **options)
     except SlowDiskError as error:
         skip_unsupported(f"slow disks; {error}")
+    as_root(os.chown, path, os.geteuid(), os.getegid())
+    return disk
 
 
 @contextmanager

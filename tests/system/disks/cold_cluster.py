@@ -21,6 +21,7 @@ from raftfs.server.state.commands import CommitFile, Transaction
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import NO_ELECTIONS, SMALL_RESERVE_BYTES, WAIT_S_MAX
 from tests.support.polling import until
+from tests.support.sandbox import as_root
 from tests.support.slow_disks import slow_disk
 from tests.system.disks.loop_waits import LoopWaitFinder
 from tests.system.security.canary_cluster import CanaryCluster
@@ -132,7 +133,7 @@ def _configure_nodes(directory: Path, count: int, options: dict[str, Any]) -> li
 async def run_cold_cluster(directory: Path, nodes: int = 1, **options: Any) -> AsyncIterator[ColdCluster]:
     async with AsyncExitStack() as stack:
         disk = stack.enter_context(slow_disk(directory / "disk", size_bytes=2 * 1024**3))
-        _disable_readahead(disk)
+        as_root(_disable_readahead, disk)
         cluster = ColdCluster(disk, await stack.enter_async_context(aiohttp.ClientSession()))
         for config in _configure_nodes(disk.path, nodes, options):
             cluster.nodes.append(await stack.enter_async_context(Node(config, run_job=cluster.register_job)))

@@ -13,6 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support.sandbox import enter_cubic_network
 from tests.system.ordinary_day.day import run_day
 from tests.system.ordinary_day.installation import install
 
@@ -26,6 +27,7 @@ def main() -> int:
     if minutes < 1:
         parser.error("a verdict needs at least one minute")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # to unmount and stop everything
+    enter_cubic_network()
     folder = Path(tempfile.mkdtemp(prefix="ordinary-day-"))
     print(f"the logs are in {folder}", flush=True)
     with install(folder, minutes, hard_disks=options.hard_disks) as site:

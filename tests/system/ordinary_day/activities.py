@@ -12,7 +12,6 @@ from contextlib import closing
 from urllib.parse import urlsplit
 
 from raftfs import limits
-from raftfs.common.net import certificates
 from raftfs.testing.ports import HOST
 from tests.support.clusters import run_raftfs, wait_until
 from tests.support.host_resources import MIB
@@ -127,16 +126,17 @@ def back_up(site: Site, schedule: Schedule) -> None:
     """Run the commands of the playbooks' backup service."""
     schedule.wait_for(0.55)
     for step in (["create", "--quiet"], ["verify"], ["prune", "--keep", "7"]):
-        done = run_raftfs(site.cluster, "backup", *step, str(site.folder / "backups"))
-        assert done.returncode == 0, done.stdout + done.stderr
+        site.run_as_service("backup", "backup", *step, str(site.folder / "backups"))
 
 
 def renew_certificates(site: Site, schedule: Schedule) -> None:
     schedule.wait_for(0.25)
+    tls = site.cluster.ca.parent
     renewed = {}
     for name, url in site.urls().items():
-        path = certificates.issue(site.cluster.ca.parent, name, hosts=[HOST, "localhost"], replace=True)
-        renewed[urlsplit(url).port] = path.read_text()
+        # As the service user, because the servers could not read a key of root's.
+        site.run_as_service("node", "certs", "issue", str(tls), name, f"--host={HOST}", "--host=localhost", "--replace")
+        renewed[urlsplit(url).port] = (tls / f"{name}.crt").read_text()
 
     def are_served() -> bool:
         time.sleep(1)  # handshakes are expensive
@@ -150,3 +150,4 @@ def run_doctor(site: Site, schedule: Schedule) -> None:
         schedule.wait_for(progress)
         done = run_raftfs(site.cluster, "doctor")
         assert done.returncode == 0, done.stdout + done.stderr
+        assert "note:" not in done.stdout, done.stdout
