@@ -180,6 +180,9 @@ class FakeTransport:
     async def request_view(self, peer: str, kind: str, payload: bytes, *, timeout_s: float) -> memoryview:
         return memoryview(await self.request(peer, kind, payload, timeout_s=timeout_s))
 
+    def describe_missing_bbr(self) -> str | None:
+        return None
+
     def connected(self, peer: str) -> bool:
         return self._network.can_reach(self._me, peer)
 

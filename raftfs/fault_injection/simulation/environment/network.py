@@ -424,6 +424,9 @@ class SimTransport:
         if wire is not None:
             self._network.send(wire, _EncodedMessage.from_message(message))
 
+    def describe_missing_bbr(self) -> str | None:
+        return None
+
     def connected(self, peer: str) -> bool:
         return peer in self.outgoing
 

@@ -43,6 +43,7 @@ from raftfs.server.consensus.transport import clone_detection
 from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.consensus.transport.clone_detection import CloneGuard, LocalProcessIdentity, ProcessIdentity
 from raftfs.server.consensus.transport.compatibility import SupportedVersions, find_incompatibility, local_versions
+from raftfs.server.consensus.transport.congestion_control import BbrSelector
 from raftfs.server.consensus.transport.link_state import BulkTransferState, OutageTracker
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.consensus.transport.rpc import PeerRpcClient, PeerRpcServer, RequestHandler
@@ -210,6 +211,7 @@ class PeerTransport:
         self._bulk_server.handlers[clone_detection.LIVENESS_REQUEST] = clone_detection.handle_liveness_request
         self._instance = LocalProcessIdentity()
         self._handshake_tasks: dict[object, asyncio.Task[None]] = {}  # by connection or member name
+        self._bbr = BbrSelector()
         self.on = PeerCallbacks()
 
     def __repr__(self) -> str:
@@ -225,6 +227,10 @@ class PeerTransport:
         await self._server.start(host, port)
         self._roster.on_change = self._update_peers
         self._update_peers()
+
+    def describe_missing_bbr(self) -> str | None:
+        """Return why this node cannot use BBR, if it has a distant member that would benefit."""
+        return self._bbr.describe_if_needed(peer.incoming.values() for peer in self._peers.values())
 
     def _update_peers(self) -> None:
         members = self._roster.other_members
@@ -521,7 +527,7 @@ class PeerTransport:
         dead even if it looks open: a machine that loses power closes no connections, so they would pile up."""
         self._awaiting_hello.remove(connection)
         self._logged_rejections.pop(peer.id, None)
-        _set_unacked_timeout(connection)
+        self._configure_socket(connection)
         connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
         connection.on_lost = lambda c: self._on_admitted_connection_lost(c, peer, channel)
         if channel == "raft":
@@ -710,7 +716,7 @@ class PeerTransport:
         # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
         if self._tls is not None and peer.id not in dns_names(connection.get_extra_info("peercert")):
             raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
-        _set_unacked_timeout(connection)
+        self._configure_socket(connection)
         roster = self._roster
         own = self.addresses.own
         hello = PeerHello(
@@ -732,6 +738,12 @@ class PeerTransport:
         if (raw := await frames.get()) is None:
             raise ConnectionError("the connection was closed during the peer handshake")
         return msgspec.msgpack.decode(raw, type=PeerWelcome)
+
+    def _configure_socket(self, connection: Connection) -> None:
+        sock = connection.get_extra_info("socket")
+        assert isinstance(sock, SupportsSetsockopt)
+        end_when_unacked(sock, SERVER_UNACKED_S)
+        self._bbr.select(sock)
 
     def _record_connect_failure(
         self, peer: _Peer, address: tuple[str, int], error: BaseException, started_s: float
@@ -777,9 +789,3 @@ class PeerTransport:
 def _remote_host(connection: Connection) -> str:
     name = connection.get_extra_info("peername")
     return str(name[0]) if isinstance(name, tuple) else "an unknown host"
-
-
-def _set_unacked_timeout(connection: Connection) -> None:
-    sock = connection.get_extra_info("socket")
-    assert isinstance(sock, SupportsSetsockopt)
-    end_when_unacked(sock, SERVER_UNACKED_S)

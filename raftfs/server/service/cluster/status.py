@@ -269,8 +269,13 @@ class ClusterView:
             listen_problem=self.listen_problem,
             slow_leader_notice=self.slow_leader_notice,
             encryption_problem=self.encryption_problem if expects_encryption else None,
-            missing_capabilities=self.missing_capabilities,
+            missing_capabilities=self._list_missing_capabilities(),
         )
+
+    def _list_missing_capabilities(self) -> list[str] | None:
+        if (bbr := self._transport.describe_missing_bbr()) is None:
+            return self.missing_capabilities
+        return [*(self.missing_capabilities or ()), bbr]
 
     def owns_slots(self, member: str) -> bool:
         return any(member in owners for owners in self._reader.placement().slots)
