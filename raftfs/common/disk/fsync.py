@@ -15,7 +15,7 @@ import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
@@ -31,6 +31,8 @@ FSYNC_FAILED_EXIT: Final = 74  # sysexits.h EX_IOERR; the service manager must n
 
 DISK_FAILED: Final = frozenset((errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV))
 """The error numbers of a write to a failed disk, or to a file system that was remounted read-only after a failure."""
+
+_SYNC_UNSUPPORTED: Final = frozenset((errno.EINVAL, errno.ENOSYS, errno.ENOTSUP))
 
 LATENCY_BUCKETS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """The upper bounds of the buckets of ``LatencyHistogram``."""
@@ -128,13 +130,15 @@ def sync_disposable(descriptor: int) -> None:
     os.fsync(descriptor)
 
 
-def sync_directory(path: Path) -> None:
-    """Make the entries of a directory durable. Terminate the process if that fails."""
+def sync_directory(path: Path, *, tolerated: Container[int | None] = ()) -> None:
+    """Make the entries of a directory durable. Terminate the process if that fails, unless the error number is one of
+    ``tolerated``."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         _kernel.sync_directory(fd, path)
     except OSError as error:
-        exit_on_failure(path, error)
+        if error.errno not in tolerated:
+            exit_on_failure(path, error)
     finally:
         os.close(fd)
 
@@ -197,9 +201,20 @@ def make_directory(path: Path, mode: int = 0o700) -> None:
     missing = [directory for directory in (path, *path.parents) if not directory.exists()]
     for directory in reversed(missing):
         directory.mkdir(mode, exist_ok=True)
-        sync_directory(directory.parent)
+        _sync_name(directory)
     if not missing:
-        sync_directory(path.parent)
+        _sync_name(path, tolerated=_SYNC_UNSUPPORTED)  # it may be a mount point on SquashFS or autofs
+
+
+def _sync_name(directory: Path, tolerated: Container[int | None] = ()) -> None:
+    """Make the name of a directory durable, even if this user may not read its parent."""
+    try:
+        sync_directory(directory.parent, tolerated=tolerated)
+    except PermissionError:
+        if os.access(directory.parent, os.W_OK):  # this user may just have created it
+            os.sync()
+        else:  # ext4, XFS and Btrfs store the name of a new directory with it
+            sync_directory(directory)
 
 
 def exit_on_failure(name: str | Path, error: Exception, operation: str = "fsync of") -> NoReturn:
