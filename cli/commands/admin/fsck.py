@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -48,7 +47,7 @@ def fsck(
 
     Exits with code 9 if corruption remains, and with code 5 if a member is unreachable.
     """
-    from raftfs.server.data_directory import explaining_permission_errors, lock
+    from raftfs.server.data_directory import explaining_permission_errors, offline_access
     from raftfs.server.offline.fsck import as_json, examine
     from raftfs.server.offline.fsck import repair as repair_all
     from raftfs_cli.commands.admin.recover import resolve_data_dir
@@ -62,13 +61,9 @@ def fsck(
     directory, values = resolve_data_dir(config, data_dir, node_id)
     if not directory.is_dir():
         raise FileNotFoundError(f"the data directory {directory} does not exist")
-    lock_fd = lock(directory)
-    try:
-        with explaining_permission_errors(directory):
-            report = examine(directory, chunks=chunks)
-            done = repair_all(report, values) if repair and report.findings else []
-    finally:
-        os.close(lock_fd)
+    with offline_access(directory), explaining_permission_errors(directory):
+        report = examine(directory, chunks=chunks)
+        done = repair_all(report, values) if repair and report.findings else []
     output.result(as_json(report, done), *_offline_check_report_lines(report, done))
     if report.findings and not repair:
         raise typer.Exit(exit_codes.CORRUPT_DATA)

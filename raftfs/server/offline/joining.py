@@ -18,7 +18,7 @@ from raftfs.errors import Conflict, NotFound, RaftfsError
 from raftfs.server import chunk_disk
 from raftfs.server.chunks.replica_files import DAMAGED_PREFIX
 from raftfs.server.consensus import Journal
-from raftfs.server.data_directory import Identity, lock, read_identity
+from raftfs.server.data_directory import Identity, offline_access, read_identity
 from raftfs.server.offline.recovery import recovered
 from raftfs.server.offline.survey import newest_configuration
 
@@ -53,8 +53,7 @@ def open_joining_node(data_dir: Path) -> Iterator[JoiningNode]:
     (the node is running), or Conflict (the node is a single-member cluster)."""
     if not data_dir.is_dir():
         raise NotFound(f"there is no data directory {data_dir}")
-    fd = lock(data_dir)
-    try:
+    with offline_access(data_dir):
         chunk_disk.require_mounted(data_dir)
         identity = read_identity(data_dir)
         if identity is None:
@@ -64,8 +63,6 @@ def open_joining_node(data_dir: Path) -> Iterator[JoiningNode]:
                 f"{identity.id} is the only member of its cluster and would lose all of its data. Nothing was changed"
             )
         yield JoiningNode(data_dir, identity)
-    finally:
-        os.close(fd)
 
 
 def _is_only_voter(data_dir: Path, identity: Identity) -> bool:
