@@ -30,6 +30,7 @@ def small_disk(directory: Path, size: int, file_system: str = "tmpfs") -> Iterat
         tempfile.TemporaryFile(dir=directory) as padding,
     ):
         os.posix_fallocate(padding.fileno(), 0, shutil.disk_usage(directory).free - size)
+        os.fsync(padding.fileno())  # until then, Btrfs reports the space as free
         yield
 
 
@@ -47,6 +48,11 @@ def loop_disk(
         with _mounted(directory, "-t", file_system, "-o", f"loop,{mount_options}", image.name):
             directory.chmod(0o700)
             yield Path(image.name)
+
+
+def settle(directory: Path) -> None:
+    """Write back a disk and update its free space, which Btrfs otherwise does only every 30 seconds."""
+    subprocess.run(["sync", "--file-system", str(directory)], check=True)
 
 
 @contextmanager

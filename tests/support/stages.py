@@ -43,6 +43,7 @@ STAGES = {
         "server/service/",
         # Too slow for `make test`.
         "cli/terminal/test_help_topics.py",
+        "common/disk/test_mapped_writes.py",
         "common/disk/test_space_reserve.py",
         "common/http/test_aiohttp_private_names.py",
         "compatibility/test_import_aliases.py",

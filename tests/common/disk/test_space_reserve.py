@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import random
 import resource
+import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from raftfs.common.disk.space import Space
+from raftfs.config import MemberConfig, NodeConfig
 from raftfs.errors import StorageFull
 from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX, RESERVE_FILES, RESERVE_PIECE_BYTES
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from tests.support.host_resources import skip_unsupported
+from raftfs.server.node import Node
+from raftfs.testing.ports import free_ports
+from tests.support import small_disks
+from tests.support.host_resources import fill_disk, skip_unsupported
 from tests.support.no_fallocate_disk import no_fallocate_disk
 
 MIB = 2**20
@@ -89,8 +96,19 @@ def hollow(tmp_path: Path) -> Iterator[Path]:
         yield folder
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(("disk", "gifts_there"), [("small_disk", 5), ("hollow", 1)])
+@pytest.fixture
+def btrfs(tmp_path: Path) -> Iterator[Path]:
+    with small_disks.small_disk(tmp_path, 64 * MIB, "btrfs"):
+        yield tmp_path
+
+
+@pytest.fixture
+def xfs(tmp_path: Path) -> Iterator[Path]:
+    with small_disks.small_disk(tmp_path, 64 * MIB, "xfs"):
+        yield tmp_path
+
+
+@pytest.mark.parametrize(("disk", "gifts_there"), [("small_disk", 5), ("btrfs", 5), ("xfs", 5), ("hollow", 1)])
 def test_released_space_can_be_written_immediately(disk: str, gifts_there: int, request: pytest.FixtureRequest) -> None:
     folder: Path = request.getfixturevalue(disk)
     space = Space(folder, 20 * MIB)
@@ -112,6 +130,7 @@ def test_released_space_can_be_written_immediately(disk: str, gifts_there: int, 
     os.close(fd)
     assert releases == gifts_there
     os.unlink(folder / "log")
+    small_disks.settle(folder)
     space.measure()
     assert not space.full
     assert (folder / "reserve").stat().st_size == 20 * MIB
@@ -126,6 +145,104 @@ def test_sparse_reserve_file_does_not_count_as_reserved(hollow: Path) -> None:
     space.measure()
     assert (hollow / "reserve").stat().st_blocks * 512 == 20 * MIB
     assert Space(hollow, 20 * MIB).free_bytes == 40 * MIB
+
+
+def start(folder: Path, reserve_bytes: int) -> Space:
+    """Do to the reserve what a starting node does."""
+    space = Space(folder, reserve_bytes)
+    space.discard_unusable_reserve()
+    space.measure()
+    return space
+
+
+def free_mib(folder: Path) -> int:
+    small_disks.settle(folder)
+    return shutil.disk_usage(folder).free // MIB
+
+
+@pytest.mark.parametrize("sparse", ["never", "always"])
+def test_copied_reserve_is_allocated_again_on_compressed_btrfs(tmp_path: Path, sparse: str) -> None:
+    start(tmp_path, 40 * MIB)
+    (disk := tmp_path / "disk").mkdir()
+    with small_disks.loop_disk(disk, "btrfs", mount_options="compress=zstd"):
+        empty_mib = free_mib(disk)
+        subprocess.run(["cp", f"--sparse={sparse}", tmp_path / "reserve", disk], check=True)
+        start(disk, 40 * MIB)
+        assert empty_mib - free_mib(disk) == pytest.approx(40, abs=2)
+
+
+@pytest.mark.parametrize("disk", ["small_disk", "btrfs", "xfs"])
+def test_reserve_follows_its_setting_and_is_otherwise_left_alone(disk: str, request: pytest.FixtureRequest) -> None:
+    folder: Path = request.getfixturevalue(disk)
+    empty_mib = free_mib(folder)
+    for reserve_mib in (24, 8, 16, 0, 12):
+        start(folder, reserve_mib * MIB)
+        assert empty_mib - free_mib(folder) == pytest.approx(reserve_mib, abs=2)
+        os.utime(folder / "reserve", ns=(0, 0))
+        assert not start(folder, reserve_mib * MIB).full
+        assert (folder / "reserve").stat().st_mtime_ns == 0, "an ordinary start does not touch the reserve"
+
+
+def single_node(data_dir: Path, reserve_bytes: int) -> Node:
+    http, peer = free_ports(2)
+    members = [MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")]
+    return Node(NodeConfig(id="n1", cluster_id="c", data_dir=data_dir, reserve_bytes=reserve_bytes, members=members))
+
+
+async def test_starting_node_shrinks_its_reserve(tmp_path: Path) -> None:
+    start(tmp_path, 12 * MIB)
+    async with single_node(tmp_path, 4 * MIB):
+        assert (tmp_path / "reserve").stat().st_size == 4 * MIB
+
+
+async def test_start_with_a_full_chunk_disk_leaves_the_reserve_of_the_other_disk(
+    tmp_path: Path, small_disk: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    (data_dir := tmp_path / "data").mkdir()
+    (data_dir / "chunks").symlink_to(small_disk)
+    start(data_dir, 8 * MIB)
+    fill_disk(small_disk)
+    starting = asyncio.create_task(single_node(data_dir, 8 * MIB).__aenter__())
+    while "cannot start until there is free disk space" not in caplog.text:
+        assert not starting.done()
+        await asyncio.sleep(0.01)
+    starting.cancel()
+    await asyncio.wait([starting])
+    assert (data_dir / "reserve").stat().st_size == 8 * MIB
+
+
+CEPHFS_STATVFS = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <sys/statvfs.h>
+int statvfs64(const char *path, struct statvfs64 *found) {
+    int status = ((int (*)(const char *, struct statvfs64 *))dlsym(RTLD_NEXT, "statvfs64"))(path, found);
+    found->f_files = 28556;
+    found->f_ffree = found->f_favail = FREE_INODES;
+    return status;
+}
+"""
+USE_RESERVE = """
+import os, pathlib
+from raftfs.common.disk.space import Space
+assert os.statvfs(".").f_files == 28556
+space = Space(pathlib.Path(), 8 * 2**20)
+space.measure()
+assert not space.full, space.describe()
+assert space.try_release_reserve_piece()
+assert os.path.getsize("reserve") == 4 * 2**20
+"""
+
+
+@pytest.mark.parametrize("free_inodes", [-1, 0], ids=["kernel client", "ceph-fuse"])
+def test_disk_that_does_not_count_free_inodes_is_not_full(tmp_path: Path, free_inodes: int) -> None:
+    if sys.platform != "linux" or shutil.which("gcc") is None:
+        skip_unsupported("the inode counts of CephFS; that needs Linux and gcc")
+    library = tmp_path / "cephfs.so"
+    compiler = ["gcc", "-shared", "-fPIC", f"-DFREE_INODES={free_inodes}", "-o", str(library), "-xc", "-"]
+    subprocess.run(compiler, input=CEPHFS_STATVFS, text=True, check=True)
+    environment = os.environ | {"LD_PRELOAD": str(library)}
+    subprocess.run([sys.executable, "-c", USE_RESERVE], cwd=tmp_path, env=environment, check=True)
 
 
 @pytest.mark.parametrize("small_disk", [50], indirect=True)

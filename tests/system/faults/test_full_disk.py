@@ -1,6 +1,6 @@
 """With full disks, writes fail clearly and atomically, reads continue, and the cluster recovers by itself.
 
-Requires permission to mount a small tmpfs; otherwise the tests are skipped with a message.
+Requires permission to mount small disks; otherwise the tests are skipped with a message.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import json
 import random
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,13 +23,20 @@ from tests.support.commands import run_cli
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.http_requests import get, put, send, status_of
 from tests.support.no_fallocate_disk import no_fallocate_disk
-from tests.support.small_disks import DISK_BYTES, small_disk
+from tests.support.small_disks import DISK_BYTES, settle, small_disk
 from tests.support.write_ledger import WriteLedger, fetcher
 
 NODES = ("n1", "n2", "n3")
 
 
-@pytest.fixture(params=[small_disk, pytest.param(no_fallocate_disk, marks=pytest.mark.deep)])
+@pytest.fixture(
+    params=[
+        small_disk,
+        pytest.param(partial(small_disk, file_system="btrfs"), id="btrfs", marks=pytest.mark.deep),
+        pytest.param(partial(small_disk, file_system="xfs"), id="xfs", marks=pytest.mark.deep),
+        pytest.param(no_fallocate_disk, marks=pytest.mark.deep),
+    ]
+)
 def disks(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
     """A cluster directory in which each node has a small disk."""
     with ExitStack() as mounted:
@@ -120,6 +128,28 @@ def test_cluster_degrades_and_recovers_as_one_two_and_all_disks_fill_up(disks: P
         assert full_members(cluster) == set()
         del pids[third]
         assert pids == {node: cluster.pid(node) for node in pids}, "no other node was started again"
+
+
+def test_node_deletes_and_restarts_with_the_last_blocks_of_a_btrfs(tmp_path: Path) -> None:
+    """If the log and the WAL still fit, the first write to fail is one to the mapped WAL index."""
+    (disk := tmp_path / "n1" / "data").mkdir(parents=True)
+    with small_disk(disk, DISK_BYTES, "btrfs"), run_cluster(tmp_path, 1, reserve_bytes=120 * MIB) as cluster:
+        rounds = range(2, 20, 2)
+        for blocks in rounds:
+            assert put(cluster.url, f"/{blocks}", b"data").status == 201
+            (disk / f"gap-{blocks}").write_bytes(random.randbytes(blocks * 4096))
+        for blocks in rounds:
+            cluster.pause("n1")
+            settle(disk)
+            fill_disk(disk).rename(disk / f"ballast-{blocks}")
+            (disk / f"gap-{blocks}").unlink()
+            settle(disk)
+            cluster.resume("n1")
+            if blocks == 10:
+                cluster.kill("n1")
+                cluster.start("n1")
+            assert get(cluster.url, f"/{blocks}").status == 200
+            delete(cluster, f"/{blocks}")
 
 
 @pytest.mark.deep
