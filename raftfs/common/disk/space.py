@@ -27,7 +27,7 @@ from typing import Final, TypeVar
 from raftfs import limits
 from raftfs.errors import QuotaExceeded, StorageFull
 
-if sys.platform == "linux":
+if sys.platform != "win32":
     import fcntl
 
 log = logging.getLogger(__name__)
