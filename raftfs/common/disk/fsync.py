@@ -21,8 +21,6 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NoReturn
 
-from raftfs.errors import CorruptData
-
 if sys.platform == "darwin":
     import fcntl
 
@@ -161,17 +159,6 @@ def guard_write(name: str | Path, *, tolerated: int | None = None) -> Iterator[N
         if error.errno in DISK_FAILED and error.errno != tolerated:
             exit_on_failure(name, error, "writing")
         raise
-
-
-@contextmanager
-def guard_read(name: str | Path, offset: int) -> Iterator[None]:
-    """Raise CorruptData if a read of durable data in the ``with`` block fails with an I/O error."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno != errno.EIO:
-            raise
-        raise CorruptData(f"{name}: disk read error at offset {offset}") from error
 
 
 def write_durably(path: Path, data: bytes) -> None:

@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 from raftfs.common.disk import fsync, portability
 from raftfs.common.disk.space import is_out_of_space
@@ -138,7 +138,7 @@ class _CheckedFile(io.FileIO):
         return data
 
 
-def open_checked(path: Path) -> BinaryIO:
+def open_checked(path: Path) -> io.BufferedReader:
     """Open a file for reading. This call and the file's reads raise like ``read_at``."""
     return io.BufferedReader(_read_or_classify(path, 0, partial(_CheckedFile, path)))
 

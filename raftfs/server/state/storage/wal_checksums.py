@@ -20,6 +20,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common.disk import fsync, portability
+from raftfs.common.disk.read_errors import read_at
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import (
     FRAME_BYTES,
@@ -105,7 +106,7 @@ class WalChecksums:
                 raise CorruptData(f"{self._path} has lost its frames from offset {frame_page_offset(count)} on")
             while (first := len(frames)) < count:
                 size = min(FRAMES_PER_READ, count - first) * FRAME_BYTES
-                block = os.pread(self.fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
+                block = read_at(self._path, self.fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
                 if len(block) < size:
                     raise CorruptData(f"{self._path} is truncated after offset {frame_page_offset(first)}")
                 for page, database_pages, data in _FRAME.iter_unpack(block):
@@ -254,7 +255,7 @@ class WalChecksums:
                 yield position
 
     def _read_page(self, position: int) -> bytes:
-        return os.pread(self.fd, PAGE_BYTES, frame_page_offset(position))
+        return read_at(self._path, self.fd, PAGE_BYTES, frame_page_offset(position))
 
     def _corrupt_frame_error(self, position: int) -> CorruptPage:
         page, _ = self._frames[position]
