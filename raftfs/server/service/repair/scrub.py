@@ -44,6 +44,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.chunk_scrub import ChunkScrubber
 from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.service.repair.record_scrub import find_corrupt_records
 from raftfs.server.service.repair.scrub_pace import ScrubPace, ScrubStep
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import Throttle
@@ -213,6 +214,8 @@ class Scrub:
     async def _run_pass(self) -> None:
         progress = self._pass
         if progress.part == "log":
+            for problem in await self._read(partial(self._workers.run, find_corrupt_records, self._path.parent)):
+                self._report_unrepaired(problem)
             await self._scrub_log()
             progress.part = "state"
         if progress.part == "state":
@@ -227,15 +230,18 @@ class Scrub:
                 slot = await self._read(partial(self._chunks.skip_empty_slots, slot))
                 await self._scrub_slot(slot)
             except UnreadableData as error:  # of a directory or an inode, which only a file system check can repair
-                _log.error("%s. Check the file system", error.detail)
-                if (error.detail, None) not in progress.damages:
-                    progress.damages.append((error.detail, None))
-                    progress.found += 1
+                self._report_unrepaired(f"{error.detail}; check the file system")
             slot += 1
         progress.part, progress.last_ms, progress.hurried = "done", self._clock.wall_ms(), False
         await self._save_progress()
         _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", progress.bytes)
         return None
+
+    def _report_unrepaired(self, problem: str) -> None:
+        _log.error("%s", problem)
+        if (problem, None) not in self._pass.damages:  # a resumed pass repeats some work
+            self._pass.damages.append((problem, None))
+            self._pass.found += 1
 
     async def _scrub_log(self) -> None:
         for path, last in self._consensus.durable_log_segments:
