@@ -2,6 +2,9 @@
 
 The data is an upload that is never committed. It takes the same route as a file in both directions, but is not part of
 the tree, so the history, watchers, backups, standbys and object lock never see it.
+
+A small transfer comes first. It finishes on any link that works, which distinguishes a slow path from one that drops
+full-sized packets.
 """
 
 from __future__ import annotations
@@ -27,25 +30,25 @@ from raftfs.common import paths, permissions
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, read_next_body_bytes
 from raftfs.common.wording import human_bytes
 from raftfs.diagnosis import Diagnosis, HealthProblem, ProblemTemplate
+from raftfs.diagnosis.advice import MTU_ADVICE
 from raftfs.models import Grant
 
 if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
 
 _TRANSFER_FREE_BYTES_MIN: Final = limits.ROOM_BYTES_MIN + 2 * limits.DOCTOR_TRANSFER_BYTES  # beyond the reserve
-_TRANSFER_S_MAX: Final = 60.0
-_SIZE: Final = human_bytes(limits.DOCTOR_TRANSFER_BYTES)
-_NO_FAULTS: Final = (
-    errors.Forbidden,
-    errors.NotFound,
-    errors.NotADirectory,
-    errors.Overloaded,
-    errors.QuotaExceeded,
-    errors.RangeNotSatisfiable,
-    errors.StorageFull,
-    errors.TooManyRequests,
-)
-"""Errors that prevent the check without showing that transfers are broken."""
+_SMALL_BYTES: Final = 64 * 1024  # fills several packets of any size, but takes under a second even at 2 Mbit/s
+_SMALL_S_MAX: Final = 20.0  # for the upload, and for each download
+_LARGE_S_MAX: Final = 30.0
+_GRACE_S: Final = 2.0  # lets a request fail by itself first, because its error has the reason
+_SMALL_SIZE: Final = human_bytes(_SMALL_BYTES)
+_LARGE_SIZE: Final = human_bytes(limits.DOCTOR_TRANSFER_BYTES)
+
+_CREDENTIAL_LIMITS: Final = (errors.Forbidden, errors.QuotaExceeded, errors.TooManyRequests)
+"""The check is not permitted, which says nothing about the cluster's health."""
+_MISSING_PATH: Final = (errors.NotFound, errors.NotADirectory, errors.RangeNotSatisfiable)
+"""The directory of a grant does not exist, or a file that an older server should send has just changed."""
+_DATA_DID_NOT_ARRIVE: Final = (TimeoutError, errors.ChunkUnavailable)
 
 _CANNOT_STORE: Final = ProblemTemplate(
     "critical", "upload", "read the leader's log, and check the limits of any proxy in front of the cluster"
@@ -55,15 +58,32 @@ _CANNOT_SERVE: Final = ProblemTemplate(
     "download",
     "read its log, and check any proxy in front of it; a frontend also fails if the node that it reads from does",
 )
+_UPLOAD_STALLS: Final = ProblemTemplate(
+    "critical", "upload", f"read the leader's log. Between the members, and from here to them, {MTU_ADVICE}"
+)
+_DOWNLOAD_STALLS: Final = ProblemTemplate(
+    "warning", "download", f"read its log. Between it and the members, and from here to it, {MTU_ADVICE}"
+)
+_SLOW: Final = ProblemTemplate(
+    "warning",
+    "slow",
+    "check the bandwidth, load and packet loss of the links between the members and to this host, and the load of the "
+    'disks; see "Network problems" in the manual',
+)
+_UNFINISHED: Final = ProblemTemplate("warning", "unchecked", "remove the cause, and run the diagnosis again")
 
 
 class _NotChecked(Exception):
-    """The check cannot be made, for the reason in the message."""
+    """The check does not apply, for the reason in the message."""
 
 
 @dataclass
 class TransferCheck:
-    """The result, which is filled in as the check proceeds."""
+    """The result, which is filled in as the check proceeds.
+
+    ``not_checked`` does not fail the diagnosis. It is only for a check that these credentials or an older release
+    cannot make, or whose obstacle is reported as a problem. A check that cannot finish is a problem.
+    """
 
     served_by: list[str] = field(default_factory=list)  # member IDs, and the URLs of other endpoints
     not_checked: list[str] = field(default_factory=list)  # the reasons why the check, or a part of it, was not made
@@ -75,16 +95,8 @@ async def check_transfers(
 ) -> TransferCheck:
     """Run the check, unless it could harm the cluster. ``connect`` returns a new client for exactly one server."""
     checker = _Checker(client, diagnosis, connect)
+    await checker.run()
     result = checker.result
-    try:
-        async with asyncio.timeout(_TRANSFER_S_MAX):
-            await checker.run()
-    except TimeoutError:
-        result.not_checked.append(f"the transfers took longer than {_TRANSFER_S_MAX:g} s")
-    except (_NotChecked, *_NO_FAULTS) as reason:
-        result.not_checked.append(str(reason))
-    except errors.RaftfsError as error:
-        result.problems.append(_CANNOT_STORE.make_problem("cluster", f"cannot store {_SIZE}: {error.detail}"))
     result.served_by.sort()
     result.problems.sort(key=lambda problem: problem.where)
     return result
@@ -95,36 +107,60 @@ class _Checker:
         self._client = client
         self._diagnosis = diagnosis
         self._connect = connect
-        self._data = os.urandom(limits.DOCTOR_TRANSFER_BYTES)  # cannot be deduplicated or compressed
+        self._servers = _list_servers(client, diagnosis)  # those that have not failed yet
+        self._is_small = True  # which of the two transfers is running
         self.result = TransferCheck()
 
     async def run(self) -> None:
-        _require_safe_to_write(self._diagnosis)
-        grants = (await Auth(self._client).whoami()).grants
-        directory = _find_writable_directory(grants)
-        path = paths.join(directory, f".raftfs-doctor-{secrets.token_hex(8)}")
-        async with self._uncommitted_upload(path) as name:
-            request = Request("GET", f"/v1/uploads/{name}", query={"path": path})
-            older = await self._download_from_all(self._list_servers(), request, self._data)
+        try:
+            self._require_safe_to_write()
+            grants = (await Auth(self._client).whoami()).grants
+            path = paths.join(_find_writable_directory(grants), f".raftfs-doctor-{secrets.token_hex(8)}")
+            await self._write_and_read(path, os.urandom(_SMALL_BYTES))
+            self._is_small = False
+            await self._check_large_transfer(path, grants)
+        except (_NotChecked, *_CREDENTIAL_LIMITS, *_MISSING_PATH) as reason:
+            self.result.not_checked.append(str(reason))
+        except (errors.RaftfsError, TimeoutError) as error:
+            self.result.problems.append(self._describe_failed_upload(error))
+
+    @property
+    def _limit_s(self) -> float:
+        return _SMALL_S_MAX if self._is_small else _LARGE_S_MAX
+
+    def _require_safe_to_write(self) -> None:
+        """The data stays on the disks until it is collected, so frequent checks must stop before they fill one."""
+        findings = self._diagnosis.findings
+        for probe in self._diagnosis.probes:
+            report = probe.report
+            if report is None:
+                continue
+            if report.full or report.free_bytes - report.reserve_bytes < _TRANSFER_FREE_BYTES_MIN:
+                if not any(finding.about in ("disk", "witness") for finding in findings):
+                    what = f"has too little free space to check transfers of {_LARGE_SIZE}"
+                    self.result.problems.append(_UNFINISHED.make_problem(probe.id, what))
+                raise _NotChecked(f"the disk of {probe.id} has too little free space")
+        if any(finding.severity == "critical" and finding.about != "config" for finding in findings):
+            raise _NotChecked("the cluster has critical problems")
+
+    async def _check_large_transfer(self, path: str, grants: Sequence[Grant]) -> None:
+        data = os.urandom(limits.DOCTOR_TRANSFER_BYTES)  # cannot be deduplicated or compressed
+        older = await self._write_and_read(path, data)
         if older:
             check = legacy.FileTransferCheck(
                 self._client, self._diagnosis, self.result.problems, self.result.not_checked
             )
-            await check.run(sorted(older), partial(self._download_from_all, older), path, grants, self._data)
+            async with asyncio.timeout(2 * _LARGE_S_MAX):
+                await check.run(sorted(older), partial(self._download_from_all, older), path, grants, data)
 
-    def _list_servers(self) -> dict[str, str]:
-        """Return the URL of each server that should be able to serve a read, by the name under which it is reported."""
-        probes = self._diagnosis.probes
-        servers = {probe.id: probe.url for probe in probes if probe.status is not None and probe.status.quorum}
-        member_urls = {probe.url.rstrip("/") for probe in probes}
-        servers |= {url: url for url in self._client.options.endpoints if url.rstrip("/") not in member_urls}
-        for finding in self._diagnosis.findings:
-            if finding.about in ("endpoint", "lag", "learner", "rejoining"):
-                servers.pop(finding.where, None)
-        return servers
+    async def _write_and_read(self, path: str, data: bytes) -> dict[str, str]:
+        """Return the servers that cannot serve an upload, because their release is too old."""
+        async with self._uncommitted_upload(path, data) as name:
+            request = Request("GET", f"/v1/uploads/{name}", query={"path": path})
+            return await self._download_from_all(dict(self._servers), request, data)
 
     @asynccontextmanager
-    async def _uncommitted_upload(self, path: str) -> AsyncIterator[str]:
+    async def _uncommitted_upload(self, path: str, data: bytes) -> AsyncIterator[str]:
         """Store the data as a private upload, which the leader aborts even if this process is killed."""
         async with PrivateUploads(self._client._transport) as uploads:
             upload = ResumableUpload()
@@ -134,12 +170,15 @@ class _Checker:
                 "/v1/uploads",
                 frozenset({204}),
                 {"path": path},
-                body=BytesBody(self._data),
+                body=BytesBody(data),
                 mutation=True,
+                timeout_s=_SMALL_S_MAX - _GRACE_S if self._is_small else None,
                 is_transfer=True,
                 upload=upload,
             )
-            await self._client._transport.send(request, read_response)
+            # A request outlasts its own timeout for as long as the leader reports transfers between members.
+            async with asyncio.timeout(self._limit_s):
+                await self._client._transport.send(request, read_response)
             yield upload.name
             if (deletion := uploads.discard()) is not None:
                 await deletion
@@ -152,31 +191,66 @@ class _Checker:
 
         async def check(name: str, url: str) -> None:
             try:
-                async with self._connect(url) as client:
+                async with self._connect(url) as client, asyncio.timeout(self._limit_s):
                     await _download(client, replace(request, is_transfer=True), expected)
-            except _NO_FAULTS as error:
-                self.result.not_checked.append(f"{name}: {error.detail}")
-            except errors.RaftfsError as error:
+            except (errors.RaftfsError, TimeoutError) as error:
                 if isinstance(error, errors.MethodNotAllowed):
                     older[name] = url
                 else:
-                    what = f"cannot serve large files: {error.detail}"
-                    self.result.problems.append(_CANNOT_SERVE.make_problem(name, what))
+                    del self._servers[name]
+                    self._record_failed_download(name, error)
             else:
-                self.result.served_by.append(name)
+                if not self._is_small:
+                    self.result.served_by.append(name)
 
         await asyncio.gather(*(check(name, url) for name, url in servers.items()))
         return older
 
+    def _describe_failed_upload(self, error: errors.RaftfsError | TimeoutError) -> HealthProblem:
+        reason = self._explain(error)
+        if isinstance(error, errors.Overloaded):
+            return _UNFINISHED.make_problem("cluster", f"cannot check uploads: {reason}")
+        if not self._is_small:
+            if isinstance(error, TimeoutError):
+                return _SLOW.make_problem(
+                    "cluster", f"is slow: it stored {_SMALL_SIZE}, but not {_LARGE_SIZE}: {reason}"
+                )
+            return _CANNOT_STORE.make_problem("cluster", f"cannot store {_LARGE_SIZE}: {reason}")
+        has_stalled = isinstance(error, TimeoutError | errors.Unavailable | errors.UnknownOutcome)
+        template = _UPLOAD_STALLS if has_stalled else _CANNOT_STORE
+        return template.make_problem("cluster", f"cannot store {_SMALL_SIZE}: {reason}")
 
-def _require_safe_to_write(diagnosis: Diagnosis) -> None:
-    """The data stays on the disks until it is collected, so frequent checks must stop before they fill one."""
-    for probe in diagnosis.probes:
-        report = probe.report
-        if report is not None and (report.full or report.free_bytes - report.reserve_bytes < _TRANSFER_FREE_BYTES_MIN):
-            raise _NotChecked(f"the disk of {probe.id} has too little free space")
-    if any(finding.severity == "critical" and finding.about != "config" for finding in diagnosis.findings):
-        raise _NotChecked("the cluster has critical problems")
+    def _record_failed_download(self, name: str, error: errors.RaftfsError | TimeoutError) -> None:
+        reason = self._explain(error)
+        if isinstance(error, errors.Overloaded | errors.UploadNotFound):
+            problem = _UNFINISHED.make_problem(name, f"cannot check downloads: {reason}")
+        elif isinstance(error, _CREDENTIAL_LIMITS + _MISSING_PATH):
+            self.result.not_checked.append(f"{name}: {reason}")
+            return
+        elif not isinstance(error, _DATA_DID_NOT_ARRIVE):
+            problem = _CANNOT_SERVE.make_problem(name, f"cannot serve large files: {reason}")
+        elif self._is_small:
+            problem = _DOWNLOAD_STALLS.make_problem(name, f"a download of {_SMALL_SIZE} stalled: {reason}")
+        else:
+            problem = _SLOW.make_problem(name, f"is slow: it served {_SMALL_SIZE}, but not {_LARGE_SIZE}: {reason}")
+        self.result.problems.append(problem)
+
+    def _explain(self, error: errors.RaftfsError | TimeoutError) -> str:
+        if isinstance(error, errors.RaftfsError):
+            return error.detail
+        return f"the transfer did not finish within {self._limit_s:g} s"
+
+
+def _list_servers(client: AsyncClient, diagnosis: Diagnosis) -> dict[str, str]:
+    """Return the URL of each server that should be able to serve a read, by the name under which it is reported."""
+    probes = diagnosis.probes
+    servers = {probe.id: probe.url for probe in probes if probe.status is not None and probe.status.quorum}
+    member_urls = {probe.url.rstrip("/") for probe in probes}
+    servers |= {url: url for url in client.options.endpoints if url.rstrip("/") not in member_urls}
+    for finding in diagnosis.findings:
+        if finding.about in ("endpoint", "lag", "learner", "rejoining"):
+            servers.pop(finding.where, None)
+    return servers
 
 
 def _find_writable_directory(grants: Sequence[Grant]) -> str:
@@ -198,6 +272,8 @@ async def _download(client: AsyncClient, request: Request, expected: bytes | Non
                 if not piece:
                     break
                 body += piece
+        except TimeoutError:
+            raise errors.DeadlineExceeded(f"the download paused for too long after {len(body)} bytes") from None
         except ATTEMPT_ERRORS:
             if attempts_left:
                 continue

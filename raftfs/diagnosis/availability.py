@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from raftfs.common.net.addresses import is_ip_address
 from raftfs.common.wording import plural
+from raftfs.diagnosis.advice import MTU_ADVICE
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.models import ClusterStatus, Member
 
@@ -41,7 +42,8 @@ _NO_QUORUM: Final = ProblemTemplate(
 _NO_LEADER: Final = ProblemTemplate(
     "critical",
     "leader",
-    "make sure that a majority of the members is running and that they can reach each other's peer ports",
+    "make sure that a majority of the members is running and that they can reach each other's peer ports. "
+    f"If they can connect, {MTU_ADVICE}",
 )
 _TWO_LEADERS: Final = ProblemTemplate(
     "critical",
@@ -51,7 +53,8 @@ _TWO_LEADERS: Final = ProblemTemplate(
 _NO_LEADER_CONTACT: Final = ProblemTemplate(
     "warning",
     "leader",
-    "check that it can reach the peer ports of the other members, and that they can reach its peer port",
+    "check that it can reach the peer ports of the other members, and that they can reach its peer port. "
+    f"If they can connect, {MTU_ADVICE}",
 )
 _SINGLE_MEMBER: Final = ProblemTemplate("warning", "redundancy", "add two members with `raftfs cluster add`")
 _EVEN_VOTERS: Final = ProblemTemplate("warning", "redundancy", "add or remove a member to get an odd number of voters")
@@ -77,6 +80,8 @@ def find_reachability_problems(first: ClusterStatus, probes: list[MemberProbe]) 
             )
             is_named = not is_ip_address(urlsplit(view.url).hostname or "")
             template = _NAMED_MEMBER_DOWN if is_named else _MEMBER_DOWN
+            if not view.peer_error:
+                template = template._replace(advice=f"{template.advice}. If only larger responses hang, {MTU_ADVICE}")
             yield template.make_problem(
                 view.id, f"does not respond at {view.url}: {view.error}; {_describe_peer_port(view)}{rest}"
             )

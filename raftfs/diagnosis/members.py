@@ -8,6 +8,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.wording import plural
+from raftfs.diagnosis.advice import MTU_ADVICE
 from raftfs.diagnosis.legacy import lacks_only_new_chunks
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.models import ClusterStatus
@@ -26,7 +27,10 @@ _CLONE: Final = ProblemTemplate(
     "and its own id",
 )
 _LAGGING: Final = ProblemTemplate(
-    "warning", "lag", "wait until it has caught up; if the lag grows, its disk or network is too slow"
+    "warning",
+    "lag",
+    "wait until it has caught up; if the lag grows, its disk or network is too slow. "
+    f"If it makes no progress, {MTU_ADVICE}",
 )
 _CORRUPT_FILES: Final = ProblemTemplate(
     "critical",
@@ -42,7 +46,7 @@ _MISSING_CHUNKS: Final = ProblemTemplate(
     "warning",
     "chunks",
     "wait until it has fetched them; if the number does not fall, start or replace members that are down, and check "
-    "its log",
+    f"its log. If it fetches none, {MTU_ADVICE}",
 )
 _WITNESS_STANDING_IN: Final = ProblemTemplate(
     "warning",
@@ -97,6 +101,7 @@ def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: i
     for member in best.members:
         if member.id in responding and member.id in unheard and not member.refused:
             do = f"check that the other members can reach {member.peer} (address, firewall, certificates)"
+            do += f". If they can connect, {MTU_ADVICE}"
             what = f"responds on its client port, but {', '.join(unheard[member.id])} cannot reach its peer port"
             yield HealthProblem(
                 "warning", "peer", member.id, "; ".join([what, *_peer_connect_errors(probes, member.id)]), do

@@ -34,7 +34,7 @@ def doctor(
     before they are reported. On a standby cluster, it also lists what is not replicated, which counts as no problem.
 
     If the credentials may write, it also uploads 5 MiB and downloads them from every member and endpoint, without
-    creating a file. Administrators also see what uses the fullest disk.
+    creating a file. A transfer that stalls or is slow is a problem. Administrators also see what uses the fullest disk.
     """
     local = [] if config is None else _find_node_config_problems(config)
     try:

@@ -8,6 +8,7 @@ import ssl
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from raftfs import limits
+from raftfs import AsyncClient, limits
+from raftfs.client.doctor import diagnose
+from raftfs.client.transfer_check import check_transfers
 from raftfs.testing import LocalCluster
 from tests.cli.commands.admin.doctor_reports import findings_about
 from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
@@ -90,6 +93,20 @@ def test_quota_below_the_size_of_the_check_is_no_fault(cluster: LocalCluster) ->
     (reason,) = report["transfers"]["not_checked"]
     assert reason.startswith("the quota of /team is 1000 bytes")
     assert not findings_about(report, "upload")
+
+
+async def test_lack_of_space_for_the_check_is_a_problem_even_without_a_full_disk(cluster: LocalCluster) -> None:
+    """A small disk can have 15% free, and still too little for the check."""
+    with cluster.client() as blocking:
+        options = blocking.options
+    async with AsyncClient.from_options(options) as fs:
+        found = await diagnose(fs)
+        probe = found.probes[0]
+        report = probe.report.model_copy(update={"free_bytes": probe.report.reserve_bytes + MIB})
+        probe = replace(probe, status=probe.status.model_copy(update={"node": report}))
+        check = await check_transfers(fs, replace(found, probes=(probe,), findings=()), AsyncClient)
+    assert [(problem.about, problem.where) for problem in check.problems] == [("unchecked", probe.id)]
+    assert check.served_by == []
 
 
 def test_reader_is_told_that_nothing_was_written(cluster: LocalCluster) -> None:
