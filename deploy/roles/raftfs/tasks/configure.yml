@@ -35,6 +35,9 @@
   vars:
     raftfs_unit: raftfs-node
 
+- name: Offer BBR to the node
+  ansible.builtin.import_tasks: bbr.yml
+
 - name: Restrict the peer port to members
   ansible.builtin.import_tasks: firewall.yml
   when: raftfs_firewall | bool
