@@ -1,7 +1,7 @@
 """Simulated networks of three server machines and their clients, on links with a rate limit. They need root.
 
 Each machine is a network namespace that has no name, so it disappears with its processes. The first client is the
-benchmark's own namespace.
+benchmark's own namespace. All links have CUBIC as their default congestion control.
 """
 
 from __future__ import annotations
@@ -62,6 +62,7 @@ def shaped_hosts() -> Iterator[tuple[list[Host], list[Host]]]:
 def _plug_in(host: Host, switch: Host, port: str) -> None:
     cable = f"link add {_SHAPED_DEVICE} type veth peer name {port} netns {switch.pid}\n"
     processes.output(host.command("ip", "-batch", "-"), stdin=cable + _configuration(_SHAPED_DEVICE, host.address))
+    _use_cubic(host, _SHAPED_DEVICE)
     processes.output(switch.command("ip", "link", "set", port, "master", "switch", "up"))
     # A queueing discipline limits only what a device sends, so each end needs one.
     processes.output(host.command("tc", "qdisc", "add", "dev", _SHAPED_DEVICE, *_SHAPING))
@@ -81,17 +82,20 @@ def delayed_hosts(round_trip_ms: int) -> Iterator[list[Host]]:
             stack.callback(os.close, descriptors[host.address])
             processes.output(["ip", "link", "set", device, "netns", host.pid])
             processes.output(host.command("ip", "-batch", "-"), stdin=_configuration(device, host.address))
+            _use_cubic(host, device)
         descriptors[client_address] = wire.open_device(device)
         stack.callback(os.close, descriptors[client_address])
         processes.output(["ip", "-batch", "-"], stdin=_configuration(device, client_address))
+        _use_cubic(Host(client_address), device)
         stack.enter_context(_running_wire(descriptors, round_trip_ms / 1000))
         yield hosts
 
 
-def use_cubic(host: Host) -> None:
-    """Make a machine's connections use CUBIC, as Debian and Ubuntu do, whatever the default of this kernel is."""
-    for route in processes.output(host.command("ip", "-4", "route", "show")).splitlines():
-        processes.output(host.command("ip", "route", "change", *route.split(), "congctl", "cubic"))
+def _use_cubic(host: Host, device: str) -> None:
+    """Make CUBIC the default on a link, as in Debian and Ubuntu, whatever the default of this kernel is."""
+    for route in processes.output(host.command("ip", "-4", "route", "show", "dev", device)).splitlines():
+        words = [word for word in route.split() if word != "linkdown"]  # a state, which cannot be set
+        processes.output(host.command("ip", "route", "change", *words, "dev", device, "congctl", "cubic"))
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import statistics
 import subprocess
 import time
@@ -35,7 +36,7 @@ _Record = Callable[[str, str, float], None]
 def measure(run: Run) -> None:
     run.result.peers = [MINIO]
     run.result.versions[MINIO] = processes.version("minio")
-    run.result.note = f"Both systems use TLS, and {deployment.SETTINGS}."
+    run.result.note = f"Both systems use TLS, and {deployment.SETTINGS}. {_describe_congestion_control()}"
     factory = ObjectFactory(run.options.large_mib * MIB)
     with ExitStack() as stack:
         hosts, clients = stack.enter_context(network.shaped_hosts())
@@ -49,6 +50,16 @@ def measure(run: Run) -> None:
             link_usage.measure(number)
             for round_trip_ms, site in sites.items():
                 _measure_with_delay(run, site, round_trip_ms, factory, number)
+
+
+def _describe_congestion_control() -> str:
+    default = "CUBIC is the system's default congestion control"
+    with socket.socket() as sock:
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"bbr")
+        except OSError:
+            return f"{default}, and BBR is not available."
+    return f"{default}; raftfs selects BBR between its members."
 
 
 def _measure_with_delay(run: Run, site: Site, round_trip_ms: int, factory: ObjectFactory, round_number: int) -> None:

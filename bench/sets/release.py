@@ -155,8 +155,6 @@ def _machines(kind: Network) -> Iterator[_Machines]:
             yield _Machines(hosts, 0, hosts[0])
         case Network.DELAYED:
             with network.delayed_hosts(ROUND_TRIP_MS) as hosts:
-                for host in hosts:
-                    network.use_cubic(host)
                 yield _Machines(hosts, 0, hosts[0])
         case Network.SEPARATE_MACHINES:
             with network.shaped_hosts() as (hosts, clients):
