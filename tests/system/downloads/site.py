@@ -40,10 +40,10 @@ class Site:
         self._hosts = dict.fromkeys(NODES, "localhost") if network is None else network.addresses
         servers = [(kind, machine) for kind in _PORT_KINDS for machine in self._hosts]
         self._ports = dict(zip(servers, free_ports(len(servers)), strict=True))
-        self._credentials = Credentials(folder / "tls", self._hosts)
+        self.credentials = Credentials(folder / "tls", self._hosts)
         self._exit_pipe = ParentExitPipe()
         self.processes: dict[tuple[str, str], Process] = {}
-        self.fs = Client(self.url("node", "n1"), ca=self._credentials.ca, token=self._credentials.root_token)
+        self.fs = Client(self.url("node", "n1"), ca=self.credentials.ca, token=self.credentials.root_token)
         self.large = os.urandom(40 * MIB)  # more than all socket buffers hold
         self._secret = ""
         self._s3_clients: dict[str, Any] = {}
@@ -71,6 +71,13 @@ class Site:
         self.processes[kind, machine].send(signal.SIGKILL)
         assert self.processes[kind, machine].wait_gone(_WAIT_S)
 
+    def port(self, kind: str, machine: str) -> int:
+        return self._ports[kind, machine]
+
+    def connect(self, kind: str, machine: str) -> closing[http.client.HTTPSConnection]:
+        address = self._address(kind, machine)
+        return closing(http.client.HTTPSConnection(address, timeout=_WAIT_S, context=self.credentials.tls))
+
     def _address(self, kind: str, machine: str) -> str:
         return f"{self._hosts[machine]}:{self._ports[kind, machine]}"
 
@@ -84,19 +91,19 @@ class Site:
         members = [{"id": one, "peer": self._address("peer", one), "url": self.url("node", one)} for one in NODES]
         settings = {"id": node, "cluster_id": "downloads", "data_dir": str(self.folder / node), "members": members}
         settings |= {"reserve_bytes": SMALL_RESERVE_BYTES, **NO_ELECTIONS, **FAST_HOUSEKEEPING}
-        settings |= self._credentials.node_settings(node, [])
+        settings |= self.credentials.node_settings(node, [])
         self._spawn("node", node, [self._config_option(node, settings)], program)
 
     def start_gateway(self, kind: str, machine: str, *extra: str, endpoints: Sequence[str] = NODES) -> None:
         urls = [self.url("node", node) for node in endpoints]
         listen = self._address(kind, machine)
-        tls = self._credentials.frontend_settings(machine)
+        tls = self.credentials.frontend_settings(machine)
         if kind == "frontend":
             options = [self._config_option(f"frontend-{machine}", {"listen": listen, "nodes": urls, **tls})]
         else:
             options = [f"--listen={listen}", f"--tls-cert={tls['tls']['cert']}", f"--tls-key={tls['tls']['key']}"]
-            options += [f"--endpoint={','.join(urls)}", f"--ca={self._credentials.ca}"]
-            options.append(f"--token=@{self._credentials.token_file}")
+            options += [f"--endpoint={','.join(urls)}", f"--ca={self.credentials.ca}"]
+            options.append(f"--token=@{self.credentials.token_file}")
         self._spawn(kind, machine, [*options, *extra, "--workers=1"])
 
     def _config_option(self, name: str, settings: dict[str, Any]) -> str:
@@ -148,7 +155,7 @@ class Site:
             region_name="us-east-1",
             aws_access_key_id=key,
             aws_secret_access_key=secret,
-            verify=str(self._credentials.ca),
+            verify=str(self.credentials.ca),
             config=Config(retries={"max_attempts": 0}, signature_version="s3v4", proxies={}),
         )
 
@@ -156,7 +163,7 @@ class Site:
     def _open_url(self, url: str, **headers: str) -> Iterator[http.client.HTTPResponse]:
         """Not with urllib, whose ``Connection: close`` would keep every request off the fast paths."""
         address, _, target = url.removeprefix("https://").partition("/")
-        connection = http.client.HTTPSConnection(address, timeout=_WAIT_S, context=self._credentials.tls)
+        connection = http.client.HTTPSConnection(address, timeout=_WAIT_S, context=self.credentials.tls)
         with closing(connection):
             connection.request("GET", f"/{target}", headers=headers)
             with connection.getresponse() as response:
@@ -174,7 +181,7 @@ class Site:
         if kind == "s3":
             url = self.s3(machine).generate_presigned_url("get_object", {"Bucket": "bucket", "Key": key})
             return self._open_url(url, **headers)
-        headers.setdefault("Authorization", f"Bearer {self._credentials.root_token}")
+        headers.setdefault("Authorization", f"Bearer {self.credentials.root_token}")
         prefix = "" if kind == "webdav" else "/v1/files"
         return self._open_url(f"{self.url(kind, machine)}{prefix}/bucket/{key}", **headers)
 
@@ -194,7 +201,7 @@ class Site:
         sent = Counter[str]()
         for node in NODES:
             text = self.fetch(
-                f"{self.url('node', node)}/metrics", Authorization=f"Bearer {self._credentials.root_token}"
+                f"{self.url('node', node)}/metrics", Authorization=f"Bearer {self.credentials.root_token}"
             )
             for size in re.findall(rb'raftfs_http_response_bytes_total\{route="(?:files|link)"\} (\S+)', text):
                 sent[node] += int(float(size))
