@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import logging
 import os
 import socket
 import sys
 from contextlib import suppress
+from functools import cache
 from typing import Final, NamedTuple
 
 from raftfs.common.http.dispatcher import slow_client_error
@@ -16,6 +18,8 @@ from raftfs.common.net.file_parts import Descriptor, LocalPart, SocketPart, sock
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Unavailable
 from raftfs.limits import RESPONSE_IDLE_S_MAX, SLOW_CLIENT_BLOCK_BYTES
+
+_log = logging.getLogger(__name__)
 
 _PIPE_BYTES: Final = 1024 * 1024  # the largest pipe that an unprivileged process may create
 
@@ -140,6 +144,13 @@ def _create_pipe() -> _Pipe:
         raise NotImplementedError
     read_end, write_end = map(Descriptor, os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK))
     # By default, the pipes of a user other than root hold 64 MiB in total. A small pipe is only slower.
-    with suppress(PermissionError):
+    try:
         fcntl.fcntl(write_end.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    except PermissionError:
+        _log_small_pipe_once()
     return _Pipe(read_end, write_end)
+
+
+@cache
+def _log_small_pipe_once() -> None:
+    _log.info("some downloads take more CPU time, because fs.pipe-user-pages-soft or fs.pipe-max-size limits pipes")
