@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftfs.server.consensus.log import segments
+from tests.support.corruption import flip_bit_on_disk
 
 SECTOR_BYTES = 512
 PAGE_BYTES = 4096
@@ -35,6 +36,9 @@ class FileCorruption:
         path = root / self.file
         if self.kind == "delete":
             path.unlink()
+            return
+        if self.kind == "unreadable":  # only on Btrfs
+            flip_bit_on_disk(path, self.offset)
             return
         data = bytearray(path.read_bytes())
         if self.kind == "cut":

@@ -17,7 +17,7 @@ import shutil
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -37,6 +37,7 @@ from tests.system.corruption.cluster import (
     write_large_files,
     write_small_files,
 )
+from tests.system.corruption.disks import Disk
 from tests.system.corruption.regions import FileCorruption, all_corruptions, corrupt_both_term_copies, stratified_sample
 
 pytestmark = pytest.mark.deep
@@ -57,8 +58,10 @@ class ClusterImage:
     last_write: tuple[str, bytes, str]
     port: int
 
-    def choose_corruptions(self, number: str, rng: random.Random) -> list[FileCorruption]:
+    def choose_corruptions(self, disk: Disk, number: str, rng: random.Random) -> list[FileCorruption]:
         found = all_corruptions(self.directory / VICTIM, step=STEP_BYTES)
+        if disk.has_read_errors:
+            found = [replace(one, kind="unreadable") for one in found if one.kind == "flip"]
         return found if number == "all" else stratified_sample(found, int(number), rng)
 
 
@@ -255,19 +258,19 @@ async def test_uncorrupted_node_recovers(image: ClusterImage, tmp_path: Path) ->
 
 
 @pytest.mark.timeout(36_000)
-async def test_corrupted_node_needed_for_the_quorum_stops_or_recovers(image: ClusterImage, tmp_path: Path) -> None:
-    outcomes = await run_with_lagging_peer(image, tmp_path, image.choose_corruptions(SAMPLE_SIZE, random.Random(SEED)))
+async def test_corrupted_node_needed_for_the_quorum_stops_or_recovers(image: ClusterImage, disk: Disk) -> None:
+    corruptions = image.choose_corruptions(disk, SAMPLE_SIZE, random.Random(SEED))
+    outcomes = await run_with_lagging_peer(image, disk.directory, corruptions)
     assert not outcomes.violations
     assert min(outcomes.counts["refused"], outcomes.counts["came back"]) > 0
 
 
 @pytest.mark.timeout(36_000)
 async def test_corrupted_node_with_healthy_peers_stops_or_recovers_during_writes(
-    image: ClusterImage, tmp_path: Path
+    image: ClusterImage, disk: Disk
 ) -> None:
-    outcomes = await run_with_healthy_peers(
-        image, tmp_path, image.choose_corruptions(SAMPLE_SIZE, random.Random(SEED + 1))
-    )
+    corruptions = image.choose_corruptions(disk, SAMPLE_SIZE, random.Random(SEED + 1))
+    outcomes = await run_with_healthy_peers(image, disk.directory, corruptions)
     assert not outcomes.violations
     assert min(outcomes.counts["refused"], outcomes.counts["came back"]) > 0
 

@@ -15,48 +15,50 @@ from tests.support.http_requests import send, status_of
 from tests.support.seeds import next_seed
 from tests.support.stages import quick_first
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
+from tests.system.corruption.disks import DEFAULT, Disk
 from tests.system.operations.short_log import oldest_segment
 
-Corruptor = Callable[[Path], str]
+Corruptor = Callable[[Disk, Path], str]
 
 
-def flip_bytes(path: Path, *offsets: int) -> None:
-    raw = bytearray(path.read_bytes())
-    for offset in offsets:
-        raw[offset] ^= 0xFF
-    path.write_bytes(raw)
-
-
-def corrupt_journal(data_dir: Path) -> str:
+def corrupt_journal(disk: Disk, data_dir: Path) -> str:
     segment = min((data_dir / "journal").glob("*.segment"))
-    flip_bytes(segment, 40)
-    return f"{segment}: corrupt record at offset 32"
+    disk.flip_bit(segment, 40)
+    return disk.describe(segment, 40, f"{segment}: corrupt record at offset 32")
 
 
-def corrupt_term(data_dir: Path) -> str:
-    flip_bytes(data_dir / "journal" / "term", 10, 4096 + 10)
+def corrupt_term(disk: Disk, data_dir: Path) -> str:
+    for offset in (10, 4096 + 10):
+        disk.flip_bit(data_dir / "journal" / "term", offset)
     return f"{data_dir / 'journal' / 'term'}: both copies of the Raft term and vote are corrupt (offsets 0 and 4096)"
 
 
-def corrupt_state(data_dir: Path) -> str:
-    flip_bytes(data_dir / "state.db", 4096 * 3 + 50)
-    return f"{data_dir / 'state.db'}: page 4, at offset 12288, is corrupt"
+def corrupt_state(disk: Disk, data_dir: Path) -> str:
+    database = data_dir / "state.db"
+    disk.flip_bit(database, 4096 * 3 + 50)
+    return disk.describe(database, 4096 * 3, f"{database}: page 4, at offset 12288, is corrupt")
 
 
-def corrupt_all(data_dir: Path) -> str:
-    corrupt_state(data_dir)
-    corrupt_journal(data_dir)
-    return corrupt_term(data_dir)
+def corrupt_checksums(disk: Disk, data_dir: Path) -> str:
+    checksums = data_dir / "state.db-sums"
+    disk.flip_bit(checksums, 10)
+    return disk.describe(checksums, 10, f"{checksums} is corrupt at offset 0")
 
 
-CORRUPTORS = (corrupt_all, corrupt_journal, corrupt_term, corrupt_state)
+def corrupt_all(disk: Disk, data_dir: Path) -> str:
+    corrupt_state(disk, data_dir)
+    corrupt_journal(disk, data_dir)
+    return corrupt_term(disk, data_dir)
+
+
+CORRUPTORS = (corrupt_all, corrupt_journal, corrupt_term, corrupt_state, corrupt_checksums)
 
 
 def follower(cluster: LocalCluster) -> str:
     return next(node for node in cluster.nodes if node != cluster.leader())
 
 
-def write_and_corrupt_follower(cluster: LocalCluster, ledger: WriteLedger, corrupt: Corruptor) -> str:
+def write_and_corrupt_follower(cluster: LocalCluster, disk: Disk, ledger: WriteLedger, corrupt: Corruptor) -> str:
     """Stop a follower during writes, corrupt it, and check that it fails to start. Return its name."""
     broken = follower(cluster)
     with Writers(ledger, cluster.url, seed=next_seed(), clients=4, large=False):
@@ -64,7 +66,7 @@ def write_and_corrupt_follower(cluster: LocalCluster, ledger: WriteLedger, corru
         cluster.stop(broken)
         goal = ledger.acknowledged + 20
         wait_until("writes without it", lambda: ledger.acknowledged >= goal)
-    message = corrupt(cluster.data_dir(broken))
+    message = corrupt(disk, cluster.data_dir(broken))
     cluster.start(broken, wait=False)
     wait_until("it to end again", lambda: cluster.pid(broken) is None)
     log_tail = cluster.log_tail(broken, 60)
@@ -82,10 +84,10 @@ def readiness(url: str) -> str:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("damage", quick_first(1, CORRUPTORS, lambda one: one.__name__))
-def test_corrupted_node_fails_to_start_then_rejoins_after_repair_under_load(damage: Corruptor) -> None:
-    with run_cluster() as cluster:
+def test_corrupted_node_fails_to_start_then_rejoins_after_repair_under_load(damage: Corruptor, disk: Disk) -> None:
+    with run_cluster(disk.directory) as cluster:
         ledger = WriteLedger()
-        broken = write_and_corrupt_follower(cluster, ledger, damage)
+        broken = write_and_corrupt_follower(cluster, disk, ledger, damage)
         data_dir = cluster.data_dir(broken)
         code, found = fsck(data_dir)
         assert code == 9
@@ -104,10 +106,11 @@ def test_corrupted_node_fails_to_start_then_rejoins_after_repair_under_load(dama
         assert not ledger.check(fetcher(cluster.node_urls[broken]))
 
 
-def test_rejoining_node_serves_no_reads_and_does_not_count_towards_the_quorum() -> None:
-    with run_cluster() as cluster:
+@pytest.mark.parametrize("disk", [DEFAULT, "btrfs"], indirect=True)
+def test_rejoining_node_serves_no_reads_and_does_not_count_towards_the_quorum(disk: Disk) -> None:
+    with run_cluster(disk.directory) as cluster:
         ledger = WriteLedger()
-        broken = write_and_corrupt_follower(cluster, ledger, corrupt_term)
+        broken = write_and_corrupt_follower(cluster, disk, ledger, corrupt_term)
         data_dir = cluster.data_dir(broken)
         assert fsck(data_dir, "--repair")[0] == 0
         third = next(node for node in cluster.nodes if node not in (broken, cluster.leader()))
@@ -134,13 +137,13 @@ def test_rejoining_node_serves_no_reads_and_does_not_count_towards_the_quorum() 
 
 
 @pytest.mark.deep
-def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated() -> None:
-    with run_cluster(journal_segment_bytes=128 * 1024, journal_segments_kept=3) as cluster:
+def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated(disk: Disk) -> None:
+    with run_cluster(disk.directory, journal_segment_bytes=128 * 1024, journal_segments_kept=3) as cluster:
         ledger = WriteLedger()
         with Writers(ledger, cluster.url, seed=next_seed(), clients=4, large=False):
             logs = [cluster.data_dir(node) / "journal" for node in cluster.nodes]
             wait_until("the logs to be cut", lambda: all(oldest_segment(log) > 3 for log in logs))
-        broken = write_and_corrupt_follower(cluster, ledger, corrupt_state)
+        broken = write_and_corrupt_follower(cluster, disk, ledger, corrupt_state)
         assert fsck(cluster.data_dir(broken), "--repair")[0] == 0
         cluster.start(broken)
         wait_until("it to be whole", lambda: not (cluster.data_dir(broken) / "rejoin.json").exists())
@@ -150,10 +153,11 @@ def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated() -> No
 
 
 @pytest.mark.deep
-def test_rejoin_completes_despite_repeated_kills() -> None:
-    with run_cluster() as cluster:
+@pytest.mark.parametrize("disk", [DEFAULT], indirect=True)
+def test_rejoin_completes_despite_repeated_kills(disk: Disk) -> None:
+    with run_cluster(disk.directory) as cluster:
         ledger = WriteLedger()
-        broken = write_and_corrupt_follower(cluster, ledger, corrupt_all)
+        broken = write_and_corrupt_follower(cluster, disk, ledger, corrupt_all)
         data_dir = cluster.data_dir(broken)
         assert fsck(data_dir, "--repair")[0] == 0
         seed = next_seed()

@@ -21,17 +21,16 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal.exit_codes import CORRUPT_DATA, OK
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
-from tests.support.corruption import flip_bit_in_place, flip_bit_of_marker
+from tests.support.corruption import flip_bit_in_place, flip_bit_on_disk
 from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import fetch, put, sha256
+from tests.system.corruption.disks import DEFAULT, Disk
 
 DATA = random.randbytes(20 * MIB)
 
 
-def _flip(path: Path) -> None:
-    data = bytearray(path.read_bytes())
-    data[len(data) // 2] ^= 0x40
-    path.write_bytes(data)
+def _flip(disk: Disk, path: Path, part: float = 0.5) -> None:
+    disk.flip_bit(path, int(path.stat().st_size * part))
 
 
 def _fsck(cluster: LocalCluster, code: int, *options: str) -> str:
@@ -50,12 +49,12 @@ def _parse_corruptions(output: str) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.deep
-def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> None:
-    with run_cluster(**NO_ELECTIONS) as cluster:
+def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source(disk: Disk) -> None:
+    with run_cluster(disk.directory, **NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
         verify_converged(cluster)
         first, second, lost, *_ = sorted(chunk_files(cluster.data_dir("n1")))
-        _flip(chunk_files(cluster.data_dir("n1"))[first])
+        _flip(disk, chunk_files(cluster.data_dir("n1"))[first])
         chunk_files(cluster.data_dir("n2"))[second].unlink()
         found = _parse_corruptions(_fsck(cluster, OK, "--json"))
         assert found["n1"][first] in ("n2", "n3")
@@ -64,7 +63,7 @@ def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> No
         verify_converged(cluster)
 
         for node in cluster.nodes:
-            _flip(chunk_files(cluster.data_dir(node))[lost])
+            _flip(disk, chunk_files(cluster.data_dir(node))[lost])
         output = _fsck(cluster, CORRUPT_DATA)
         assert output.count(f"chunk {lost}: NOT REPAIRED YET") == 3
         assert "no member has an intact replica of 1 chunk:" in output
@@ -75,14 +74,19 @@ def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> No
         assert "NOT REPAIRED" not in _fsck(cluster, OK)
 
 
-def test_fsck_checks_a_member_that_was_down_when_it_began() -> None:
-    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client, ThreadPoolExecutor(1) as pool:
+@pytest.mark.parametrize("disk", [DEFAULT], indirect=True)
+def test_fsck_checks_a_member_that_was_down_when_it_began(disk: Disk) -> None:
+    with (
+        run_cluster(disk.directory, **NO_ELECTIONS) as cluster,
+        Client(cluster.url) as client,
+        ThreadPoolExecutor(1) as pool,
+    ):
         client.write("/f", DATA)
         verify_converged(cluster)
         late = next(name for name in cluster.nodes if name != cluster.leader())
         cluster.stop(late)
         digest, path = min(chunk_files(cluster.data_dir(late)).items())
-        _flip(path)
+        _flip(disk, path)
         output = pool.submit(_fsck, cluster, OK, "--json")
         wait_until("a finished scrub", lambda: any(report.finished_ms for report in client.admin.cluster.scrub()))
         cluster.start(late)
@@ -102,8 +106,8 @@ def _put_small_files(cluster: LocalCluster, files: dict[str, bytes]) -> None:
 
 
 @pytest.mark.deep
-def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
-    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
+def test_corrupt_log_or_database_of_a_running_node_is_replaced(disk: Disk) -> None:
+    with run_cluster(disk.directory, **NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}
         _put_small_files(cluster, files)
         node = next(name for name in cluster.nodes if name != cluster.leader())
@@ -112,14 +116,14 @@ def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
         client.admin.cluster.transfer(node)
         good, other = (name for name in cluster.nodes if name != node)
         segment = min((cluster.data_dir(other) / "journal").glob("*.segment"))
-        _flip_in_place(segment, 0.1)  # the rest of the segment is zero padding
-        _flip_in_place(cluster.data_dir(node) / "state.db", 0.6)
+        _flip(disk, segment, 0.1)  # the rest of the segment is zero padding
+        _flip(disk, cluster.data_dir(node) / "state.db", 0.6)
         found = _parse_corruptions(_fsck(cluster, OK, "--json"))
         ((what, source),) = found[node].items()
-        assert what.startswith(f"{cluster.data_dir(node) / 'state.db'}: page ")
+        assert what.startswith(str(cluster.data_dir(node) / "state.db"))
         assert source in (good, other)
         ((what, source),) = found[other].items()
-        assert (what.startswith(f"{segment}: corrupt record at offset "), source) == (True, other)
+        assert (what.startswith(str(segment)), source) == (True, other)
         assert b"raftfs_scrub_damages_total 1.0" in urlopen(f"{cluster.node_urls[node]}/metrics", timeout=30).read()
         _put_small_files(cluster, files)
         wait_until("the damaged part of the log to go", lambda: not segment.exists())
@@ -131,6 +135,40 @@ def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
                 assert fetch(url, path).sha256 == sha256(data)
 
 
+@pytest.mark.parametrize("disk", [pytest.param("btrfs"), pytest.param("xfs", marks=pytest.mark.deep)], indirect=True)
+def test_scrub_repairs_files_that_are_corrupt_on_the_disk_but_intact_in_the_cache(disk: Disk) -> None:
+    """Each bit is in a block to which the node appends next, and an unreadable block fails such a write."""
+    with run_cluster(disk.directory, **NO_ELECTIONS) as cluster:
+        files: dict[str, bytes] = {}
+        _put_small_files(cluster, files)
+        verify_converged(cluster)
+        first, second = (name for name in cluster.nodes if name != cluster.leader())
+        checksums = _restart_with_empty_wal(cluster, first).with_name("state.db-sums")
+        pack = _restart_with_empty_wal(cluster, second).with_name("state.db-packs") / "1.pack"
+        segment = max((cluster.data_dir(cluster.leader()) / "journal").glob("*.segment"))
+        verify_converged(cluster)
+        for path, offset in ((checksums, 4096), (pack, None), (segment, None)):
+            end = len(path.read_bytes().rstrip(b"\0"))
+            flip_bit_on_disk(path, offset or end - 1, stays_cached=True)
+        found = _parse_corruptions(_fsck(cluster, OK, "--json"))
+        assert all(found.values())
+        _put_small_files(cluster, files)
+        wait_until("the corrupt segment to be deleted", lambda: not segment.exists())
+        verify_converged(cluster)
+        for url in cluster.node_urls.values():
+            for name, data in files.items():
+                assert fetch(url, name).sha256 == sha256(data)
+
+
+def test_fsck_reports_a_corrupt_identity_and_vote_of_a_running_node(disk: Disk) -> None:
+    with LocalCluster(1, dir=disk.directory) as cluster:
+        paths = [cluster.data_dir("n1") / name for name in ("node.json", "journal/term")]
+        for path in paths:
+            disk.flip_bit(path, 20)
+        found = _parse_corruptions(_fsck(cluster, CORRUPT_DATA, "--json"))
+        assert [what.split()[0] for what in found["n1"]] == [*map(str, paths)]
+
+
 def _restart_with_empty_wal(cluster: LocalCluster, node: str) -> Path:
     """Restart a node, which moves all pages into its database file and empties its caches. Return that file."""
     cluster.stop(node)
@@ -139,20 +177,20 @@ def _restart_with_empty_wal(cluster: LocalCluster, node: str) -> Path:
 
 
 def _wait_for_database_repair(cluster: LocalCluster, node: str, source: str) -> None:
-    wait_until("the repair", lambda: f"is corrupt: repaired from {source}" in cluster.log_tail(node, 100))
+    wait_until("the repair", lambda: f": repaired from {source}" in cluster.log_tail(node, 100))
     verify_converged(cluster)
 
 
-def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub() -> None:
+def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub(disk: Disk) -> None:
     order = b"account=4711 amount=1000"
-    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url, deadline_s=60) as client:
+    with run_cluster(disk.directory, **NO_ELECTIONS) as cluster, Client(cluster.url, deadline_s=60) as client:
         client.write("/order", order)
         verify_converged(cluster)
         reader, writer = (name for name in cluster.nodes if name != cluster.leader())
 
         database = _restart_with_empty_wal(cluster, reader)
         client.admin.cluster.transfer(reader)
-        flip_bit_of_marker(database, order)
+        disk.flip_bit(database, database.read_bytes().rindex(order))
         assert fetch(cluster.node_urls[reader], "/order").status == 503
         assert client.read("/order") == order
         _wait_for_database_repair(cluster, reader, "n")
@@ -160,7 +198,7 @@ def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub(
 
         database = _restart_with_empty_wal(cluster, writer)
         client.admin.cluster.transfer(writer)
-        flip_bit_of_marker(database, order)
+        disk.flip_bit(database, database.read_bytes().rindex(order))
         client.append("/order", b" paid")
         _wait_for_database_repair(cluster, writer, "n")
         for url in cluster.node_urls.values():
