@@ -99,6 +99,9 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     ) -> Entry:
         """Upload a local file (a path or a binary file object) to the path ``remote``, and return the new entry.
 
+        If ``remote`` ends with a slash, a local path goes into that directory and keeps its name, and a file object
+        raises IsADirectory.
+
         A pipe or device is read until end of file. If a file grows during the upload, only its original length is
         uploaded. The mode of an executable or private file is stored as metadata, and ``get`` restores it.
 
@@ -113,7 +116,9 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
         read, and InvalidRequest if it is modified during the upload.
         """
-        name = paths.normalize_target(remote, argument="remote")
+        if isinstance(local, (str, PathLike)) and paths.has_trailing_slash(remote):
+            remote = paths.into_directory(remote, Path(local).name)
+        name = paths.normalize_file_target(remote, argument="remote")
         expected_size = None
         if isinstance(local, (str, PathLike)):
             body = await to_thread(_open_upload_source, local, name)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Final, TypeAlias
 
-from raftfs.errors import InvalidPath
+from raftfs.errors import InvalidPath, IsADirectory, set_filenames
 from raftfs.limits import COMPONENT_BYTES_MAX, PATH_BYTES_MAX
 
 StorePath: TypeAlias = str | PurePosixPath
@@ -75,6 +75,40 @@ def normalize_target(path: StorePath, *, argument: str = _ANY_ARGUMENT) -> str:
             outcome="not_applied",
         )
     return normal
+
+
+def has_trailing_slash(path: object) -> bool:
+    """Return True if ``path`` is spelled as a directory. A ``PurePosixPath`` has lost its slash."""
+    return isinstance(path, str) and path.endswith("/")
+
+
+def reject_trailing_slash(path: StorePath) -> None:
+    """Raise IsADirectory, as open(2) does, if the path of a file that is about to be written ends with a slash."""
+    if has_trailing_slash(path):
+        error = IsADirectory(
+            f"{path} ends with a slash, so it names a directory: add the name of the file", outcome="not_applied"
+        )
+        set_filenames(error, normalize(path))
+        raise error
+
+
+def normalize_file_target(path: StorePath, *, argument: str = _ANY_ARGUMENT) -> str:
+    """Like ``normalize_target``, for a file. Also raises IsADirectory."""
+    reject_trailing_slash(path)
+    return normalize_target(path, argument=argument)
+
+
+def normalize_move_target(path: StorePath, *, argument: str = _ANY_ARGUMENT) -> str:
+    """Like ``normalize_target``, but keep a trailing slash, whose meaning depends on the type of the source."""
+    normal = normalize_target(path, argument=argument)
+    return join(normal, "") if has_trailing_slash(path) else normal
+
+
+def into_directory(target: StorePath, name: str) -> str:
+    """Return the normalized path of a file named ``name`` that is sent to ``target``: inside it if it ends with a
+    slash, and otherwise ``target`` itself."""
+    normal = normalize(target)
+    return normalize(join(normal, name)) if has_trailing_slash(target) else normal
 
 
 def _check_component(component: str, path: str, bytes_max: int) -> None:

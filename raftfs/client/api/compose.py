@@ -140,7 +140,7 @@ class ComposeMixin(BaseClientMixin):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
         if not hasattr(parts, "__iter__") and not hasattr(parts, "__getitem__"):
             raise wrong_type("parts", "a list", parts)
-        target = paths.normalize_target(path)
+        target = paths.normalize_file_target(path)
         async with ContentStager(self._transport, timeout_s=timeout) as stager:
             file_parts = await _inline_or_upload_parts(list(parts), target, stager)
             request = build_model(

@@ -207,15 +207,15 @@ class FileOperationsMixin(ListingMixin):
         - ``public``: let anyone read the new version without a token; see ``shares.set_public``.
         - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
 
-        Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
-        UnknownOutcome.
+        Raises NotFound if the parent directory does not exist, IsADirectory (also if ``path`` ends with a slash),
+        NotADirectory, StorageFull, Unavailable, UnknownOutcome.
         """
         headers = encoding.content_headers(content_type, metadata)
         headers |= encoding.condition_headers(if_match, if_absent, lease)
         if in_place:
             headers[IN_PLACE] = "true"
         write = FramedWrite(
-            path=paths.normalize_target(path),
+            path=paths.normalize_file_target(path),
             content_type=content_type or DEFAULT_CONTENT_TYPE,
             metadata=dict(metadata or {}),
             parents=bool(parents),
@@ -282,6 +282,7 @@ class FileOperationsMixin(ListingMixin):
         """
         if not callable(change):
             raise wrong_type("change", "a function", change)
+        paths.reject_trailing_slash(path)
         normal = paths.normalize(path)
         patience_s = self.options.deadline_s if timeout is None else timeout
         check_duration("timeout", patience_s)
@@ -363,7 +364,7 @@ class FileOperationsMixin(ListingMixin):
         *,
         write: FramedWrite | None = None,
     ) -> Entry:
-        target = encoding.file_url_path(paths.normalize_target(path))
+        target = encoding.file_url_path(paths.normalize_file_target(path))
         body = await open_body(data)
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         query |= encoding.object_lock_query_params(object_lock)
@@ -519,6 +520,8 @@ class FileOperationsMixin(ListingMixin):
     ) -> Entry:
         """Rename a file or directory atomically, and return its new entry.
 
+        - ``target``: the new path. If it ends with a slash, a file goes into that directory and keeps its name. A
+          directory gets the path ``target`` in either case.
         - ``replace``: replace an existing ``target`` of the same type. A directory is replaced with all its contents.
         - ``parents``: create missing parent directories of ``target``.
         - ``if_match``: rename only if ``source`` has this revision; otherwise raise PreconditionFailed.
@@ -562,13 +565,17 @@ class FileOperationsMixin(ListingMixin):
         lease: HeldLease | None,
         timeout: float | None,
     ) -> Entry:
-        target = paths.normalize_target(target, argument="target")
+        target = paths.normalize_move_target(target, argument="target")
         source = paths.normalize(source, argument="source")
         move = build_model(CopyRequest, source=source, target=target, **options)
         headers = encoding.condition_headers(None, lease=lease)
         with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT
         ):
+            if paths.has_trailing_slash(target):
+                from raftfs.client.api.directory_targets import rename_or_copy  # kept out of a client's start-up
+
+                return await rename_or_copy(self, move, headers, timeout, is_copy=route == "/v1/copy")
             return await self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
 
     async def set_metadata(
@@ -736,7 +743,7 @@ class FileOperationsMixin(ListingMixin):
     ) -> AsyncWriter:
         """Conditions are checked now, to save the program's work, and again when the file is closed."""
         selected = check_write_options(kind, options)
-        normal = paths.normalize_target(path)
+        normal = paths.normalize_file_target(path)
         existing, has_seen_parent = await self._look_up_target(normal, options.get("timeout"))
         if_match = options.get("if_match")
         if existing is None:

@@ -191,7 +191,7 @@ class Transaction:
         os.stat(local)
         self._add_write(
             Path(local),
-            path=remote,
+            path=paths.into_directory(remote, Path(local).name),
             if_absent=if_absent,
             if_match=if_match,
             content_type=content_type,
@@ -225,9 +225,14 @@ class Transaction:
     def _add_operation(self, kind: Callable[..., Operation], **fields: Any) -> None:
         self._require_open()
         for name in fields.keys() & {"path", "source", "target"}:
-            is_created = name != "source" and "parents" in fields
-            normalize = paths.normalize_target if is_created else paths.normalize
-            fields[name] = normalize(fields[name])
+            if name == "target":
+                fields[name] = paths.normalize_move_target(fields[name])
+            elif kind in (WriteOperation, AppendOperation, ComposeOperation):
+                fields[name] = paths.normalize_file_target(fields[name])
+            elif kind is MkdirOperation:
+                fields[name] = paths.normalize_target(fields[name])
+            else:
+                fields[name] = paths.normalize(fields[name])
         self.operations.append(build_model(kind, **fields))
 
     def append(
@@ -454,9 +459,14 @@ class TransactionMixin(ListingMixin):
         async with ContentStager(self._transport, timeout_s=timeout, is_exact_copy=is_exact_copy) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 
-            async def send() -> TransactionResult:
-                sent = json_request("POST", "/v1/transactions", request, timeout, headers=headers)
+            async def post(resolved: TransactionRequest) -> TransactionResult:
+                sent = json_request("POST", "/v1/transactions", resolved, timeout, headers=headers)
                 return await self._fetch_json(sent, TransactionResult)
+
+            async def send() -> TransactionResult:
+                from raftfs.client.api.directory_targets import send_resolved  # kept out of a client's start-up
+
+                return await send_resolved(self, request, post, timeout)
 
             compositions = [one for one in request.operations if isinstance(one, ComposeOperation)]
             asked.result = await send_compositions(self, compositions, send)

@@ -19,7 +19,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import QuotaExceeded, RaftfsError, TooLarge
+from raftfs.errors import NotADirectory, NotFound, Pruned, QuotaExceeded, RaftfsError, TooLarge
 from raftfs.models import Entry, UndeleteRequest, VersionList
 from raftfs.models.validation import build_model
 
@@ -65,7 +65,8 @@ class Trash(Namespace[C]):
         """Restore a deleted file, or a deleted directory with its contents, and return its entry. No file contents are
         transferred.
 
-        - ``target``: the path to restore to. The default is the original path.
+        - ``target``: the path to restore to. The default is the original path. If it ends with a slash, a file goes
+          into that directory and keeps its name.
         - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
         - ``at``: restore ``path`` as it was at this time or in this snapshot, as for ``read``.
         - ``replace``: replace an existing ``target``.
@@ -80,11 +81,13 @@ class Trash(Namespace[C]):
         body = build_model(
             UndeleteRequest,
             source=paths.normalize(path),
-            target=None if target is None else paths.normalize_target(target),
+            target=None if target is None else paths.normalize_move_target(target),
             revision=await self._client._resolve_revision(revision, at, timeout),
             replace=replace,
             parents=parents,
         )
+        if body.target is not None and paths.has_trailing_slash(body.target):
+            body.target = await self._resolve_directory_target(body, body.target, timeout)
         with adding_hints_to_errors(
             no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
         ):
@@ -96,6 +99,19 @@ class Trash(Namespace[C]):
                 if (found := await self._find_deleted_directory(body, timeout)) is None:
                     raise
             return await self._restore_stepwise(body, found, timeout)
+
+    async def _resolve_directory_target(self, request: UndeleteRequest, target: str, timeout: float | None) -> str:
+        """Return the path for a ``target`` that ends with a slash, which nodes up to release 0.6.0 would ignore."""
+        try:
+            is_directory = await self._find_deleted_directory(request, timeout) is not None
+        except (NotFound, NotADirectory, Pruned):  # only a file has versions that outlast its history
+            is_directory = False
+        except RaftfsError as error:
+            error.outcome = "not_applied"
+            raise
+        if is_directory:
+            return paths.normalize(target)
+        return paths.into_directory(target, paths.split(request.source)[1])
 
     async def _restore_as_removed(self, path: str, target: str | None = None, *, parents: bool = False) -> Entry:
         """Take a directory out of the trash, without the entries that were deleted before it."""
