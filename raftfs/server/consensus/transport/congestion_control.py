@@ -62,7 +62,7 @@ class BbrSelector:
 
 def _is_distant(connections: Iterable[Connection]) -> bool:
     """Judge by the shortest round trip that the kernel has seen, which load does not increase."""
-    round_trips_us = []
+    round_trips_us: list[int] = []
     if sys.platform == "linux":
         for connection in connections:
             sock = None if connection.closed else connection.get_extra_info("socket")
