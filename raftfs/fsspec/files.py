@@ -366,6 +366,11 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
     def _abandon_compressor(self) -> None:
         with contextlib.suppress(Exception):  # the compressor tries to flush to the discarded file
             self._compressor.close()
+        # GzipFile leaves its write buffer open. Its finalizer would flush again, and Python would print the error.
+        buffer = getattr(self._compressor, "_buffer", None)
+        if isinstance(buffer, io.BufferedWriter):
+            with contextlib.suppress(Exception):
+                buffer.close()
         super().close()
 
     def __del__(self) -> None:
