@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, KeysView
+from typing import Annotated, Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, TypeVar, overload
 
 from pydantic import BaseModel, ConfigDict, Field
 
 from raftfs import limits
 from raftfs.common.revisions import FileRevision, StoreRevision
+
+T = TypeVar("T")
+_Fetch: TypeAlias = Callable[[Any], Coroutine[Any, Any, Any]]  # takes an ``AsyncClient``, and returns a page
 
 Consistency = Literal["linearizable", "bounded", "stale"]
 
@@ -29,6 +33,131 @@ class _Request(BaseModel):
     """The base of objects that a client sends. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
+
+
+class _Continuation:
+    """How to get the pages that follow a page."""
+
+    def __init__(self, fetch: _Fetch, client: object) -> None:
+        self.fetch = fetch
+        self.client = client
+        self.run_blocking: Callable[[_Fetch], Any] | None = None  # set if a blocking client has returned the page
+        self.all_items: list[Any] | None = None  # cached by ``len``, which ``list(page)`` calls before it iterates
+
+
+class _Page(_Response, Generic[T]):
+    """The base of the pages that a client returns. A page acts as the sequence of its items and all later ones."""
+
+    # Not a private attribute, which pydantic would compare, copy and pickle.
+    __slots__ = ("_continuation",)
+    _ITEMS: ClassVar[str]  # the name of the field that has the items
+
+    def _continue_with(self, client: object, fetch: _Fetch) -> Self:
+        """``fetch`` must not refer to this page, or a reference cycle would keep a dropped client open."""
+        if not self._is_last():
+            object.__setattr__(self, "_continuation", _Continuation(fetch, client))
+        return self
+
+    def _make_blocking(self, run: Callable[[_Fetch], Any]) -> None:
+        if (continuation := self._find_continuation()) is not None:
+            continuation.run_blocking = run
+
+    def _find_continuation(self) -> _Continuation | None:
+        return getattr(self, "_continuation", None)
+
+    def _is_last(self) -> bool:
+        return getattr(self, "next", None) is None
+
+    def _own_items(self) -> list[T]:
+        items: list[T] = getattr(self, self._ITEMS)
+        return items
+
+    def _require_continuation(self, *, is_blocking: bool) -> _Continuation:
+        continuation = self._find_continuation()
+        if continuation is None:
+            remedy = "a copy of a page cannot fetch them: request the page again"
+        elif is_blocking == (continuation.run_blocking is not None):
+            return continuation
+        elif is_blocking:
+            remedy = "AsyncClient must await them: use `async for`"
+        else:
+            remedy = "the blocking client cannot await them: use `for`"
+        raise TypeError(f"more pages follow, and {remedy}, or use `.{self._ITEMS}` for the items of this page alone")
+
+    def _iter_pages(self) -> Iterator[Self]:
+        page = self
+        yield page
+        while not page._is_last():
+            continuation = page._require_continuation(is_blocking=True)
+            assert continuation.run_blocking is not None
+            page = continuation.run_blocking(continuation.fetch)
+            page._make_blocking(continuation.run_blocking)
+            yield page
+
+    def _all_items(self) -> list[T]:
+        if self._is_last():
+            return self._own_items()
+        continuation = self._require_continuation(is_blocking=True)
+        if continuation.all_items is None:
+            continuation.all_items = [item for page in self._iter_pages() for item in page._own_items()]
+        return continuation.all_items
+
+    def __iter__(self) -> Iterator[T]:  # type: ignore[override]
+        if self._is_last() or self._require_continuation(is_blocking=True).all_items is not None:
+            yield from self._all_items()
+            return
+        for page in self._iter_pages():
+            yield from page._own_items()
+
+    def __aiter__(self) -> AsyncIterator[T]:
+        return _AsyncItems(self)
+
+    def __len__(self) -> int:
+        return len(self._all_items())
+
+    def __bool__(self) -> bool:
+        if self._own_items() or self._is_last():
+            return bool(self._own_items())
+        continuation = self._find_continuation()
+        if continuation is None or continuation.run_blocking is None:
+            return True  # a later page may have items
+        return any(page._own_items() for page in self._iter_pages())
+
+    def keys(self) -> KeysView[str]:
+        """Return the names of the fields, for ``dict(page)``."""
+        return type(self).model_fields.keys()
+
+    @overload
+    def __getitem__(self, key: str) -> Any: ...
+    @overload
+    def __getitem__(self, key: int) -> T: ...
+    @overload
+    def __getitem__(self, key: slice) -> list[T]: ...
+
+    def __getitem__(self, key: str | int | slice) -> Any:
+        if isinstance(key, str):
+            return self.__dict__[key]
+        if isinstance(key, int) and 0 <= key < len(self._own_items()):
+            return self._own_items()[key]
+        return self._all_items()[key]
+
+
+class _AsyncItems(AsyncIterator[T]):
+    """Not a generator, which one cancelled step would end as if the listing were complete."""
+
+    def __init__(self, page: _Page[T]) -> None:
+        self._page = page
+        self._position = 0
+
+    async def __anext__(self) -> T:
+        while self._position >= len(self._page._own_items()):
+            if self._page._is_last():
+                raise StopAsyncIteration
+            continuation = self._page._require_continuation(is_blocking=False)
+            self._page = await continuation.fetch(continuation.client)
+            self._position = 0
+        self._position += 1
+        return self._page._own_items()[self._position - 1]
 
 
 class Problem(_Response):

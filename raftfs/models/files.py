@@ -10,7 +10,7 @@ from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, mod
 from raftfs import limits
 from raftfs.common.disk.file_attributes import modification_ms
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.models.base import _FileRevision, _Request, _Response
+from raftfs.models.base import _FileRevision, _Page, _Request, _Response
 
 EntryType = Literal["file", "directory"]
 RetentionMode = Literal["governance", "compliance"]
@@ -167,12 +167,13 @@ class PrunedEntry(_Response):
     inode: int | None = None
 
 
-class EntryList(_Response):
+class EntryList(_Page[Entry]):
     """One page of a directory listing. To get the next page, pass ``next`` as the ``cursor`` parameter; ``next`` is
     null on the last page. All pages show the file tree at the same ``revision``. ``pruned`` is empty unless the
     request has ``skip_pruned``.
     """
 
+    _ITEMS = "entries"
     entries: list[Entry]
     next: str | None
     revision: StoreRevision
@@ -194,11 +195,12 @@ class ExportEntry(Entry):
     data: str | None = None
 
 
-class ExportPage(_Response):
+class ExportPage(_Page[ExportEntry]):
     """One page of an export, which lists a path and then all entries below it. The other fields have the same
     meaning as in ``EntryList``.
     """
 
+    _ITEMS = "entries"
     entries: list[ExportEntry]
     next: str | None
     revision: StoreRevision
@@ -233,7 +235,8 @@ class UploadList(_Response):
 
 class MoveRequest(_Request):
     """The body of ``POST /v1/rename``. ``replace`` allows replacing an entry of the same type at ``to``. ``parents``
-    creates missing directories above ``to``. ``if_match`` is the revision that ``from`` must have."""
+    creates missing directories above ``to``. ``if_match`` is the revision that ``from`` must have. If ``to`` ends with
+    a slash, a file goes into that directory and keeps its name. A directory gets the path ``to`` in either case."""
 
     source: str = Field(alias="from")
     target: str = Field(alias="to")

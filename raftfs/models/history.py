@@ -8,7 +8,16 @@ from pydantic import Field, model_validator
 
 from raftfs import limits
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.models.base import _FileRevision, _Request, _Response, _Revision, _Seconds, _StoreRevision, _VersionId
+from raftfs.models.base import (
+    _FileRevision,
+    _Page,
+    _Request,
+    _Response,
+    _Revision,
+    _Seconds,
+    _StoreRevision,
+    _VersionId,
+)
 from raftfs.models.files import Author, Entry, EntryType
 
 
@@ -67,12 +76,13 @@ class PrunedHistory(_Response):
     notice: str
 
 
-class VersionList(_Response):
+class VersionList(_Page[Version]):
     """One page of the versions and deletions of a path, newest first. To get the next page, pass ``next`` as the
     ``before`` parameter. When listing all files below a directory, also pass ``after``. A listing of the trash has
     ``pruned_histories``.
     """
 
+    _ITEMS = "versions"
     versions: list[Version]
     pruned_histories: list[PrunedHistory] = Field(default_factory=list)
     removals: list[Removal] = Field(default_factory=list)
@@ -142,7 +152,8 @@ class UndeleteRequest(_Request):
 
     - ``from``: the path that it had.
     - ``revision``: the revision to restore it from; null selects the most recent file or directory at that path.
-    - ``to``: the path to restore it to; null restores it to its original path.
+    - ``to``: the path to restore it to; null restores it to its original path. If it ends with a slash, a file goes
+      into that directory and keeps its name.
     - ``as_removed``: without ``revision``, a directory that was deleted entry by entry is restored with those entries.
       True restores it as it was at its own removal, which is empty.
     """

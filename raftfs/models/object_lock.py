@@ -7,7 +7,7 @@ from typing import Self
 from pydantic import Field, model_validator
 
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.models.base import _FileRevision, _Request, _Response
+from raftfs.models.base import _FileRevision, _Page, _Request, _Response
 from raftfs.models.files import ObjectLock, RetentionMode, _Retention
 
 
@@ -81,8 +81,9 @@ class LockedVersion(_Response):
     object_lock: ObjectLock
 
 
-class LockedVersionList(_Response):
+class LockedVersionList(_Page[LockedVersion]):
     """One page of locked versions, sorted by path. To get the next page, pass ``next`` as the ``cursor`` parameter."""
 
+    _ITEMS = "versions"
     versions: list[LockedVersion]
     next: str | None

@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 
 from raftfs import limits
 from raftfs.models.access import Grant, TokenEntry
-from raftfs.models.base import _Request, _Response, _Seconds
+from raftfs.models.base import _Page, _Request, _Response, _Seconds
 from raftfs.models.binding_conditions import BindingCondition, all_conditions
 
 _Text = Annotated[str, Field(min_length=1, max_length=limits.JWT_BYTES_MAX)]
@@ -130,9 +130,10 @@ class RejectedSignIn(_Response):
     truncated: bool = False
 
 
-class RejectedSignInList(_Response):
+class RejectedSignInList(_Page[RejectedSignIn]):
     """The latest rejected sign-ins, oldest first. ``unreachable``: the members whose rejections are missing."""
 
+    _ITEMS = "rejections"
     rejections: list[RejectedSignIn]
     unreachable: list[str]
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 from pydantic import Field
 
 from raftfs.common.revisions import StoreRevision
-from raftfs.models.base import _Request, _Response, _StoreRevision
+from raftfs.models.base import _Page, _Request, _Response, _StoreRevision
 from raftfs.models.history import WatchEvent
 
 
-class ChangeList(_Response):
+class ChangeList(_Page[WatchEvent]):
     """One page of an author's changes, newest first. ``next`` is the ``until`` of the following page, or null after the
     last one. A page can be empty without being the last. ``since`` is the revision from the request."""
 
+    _ITEMS = "events"
     events: list[WatchEvent]
     next: StoreRevision | None
     since: StoreRevision

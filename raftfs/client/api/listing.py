@@ -205,7 +205,7 @@ class ListingMixin(BaseClientMixin):
         skip_pruned: bool = False,
     ) -> EntryList:
         """Return one page of a directory's entries, sorted by name. To get the following page, pass the page's ``next``
-        as ``cursor``.
+        as ``cursor``. A loop over the page also fetches all following pages; ``entries`` has only its own.
 
         - ``limit``: the maximum number of entries per page.
         - ``recursive``: list everything below the directory.
@@ -222,7 +222,23 @@ class ListingMixin(BaseClientMixin):
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
         with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
-            return await send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
+            page = await send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
+        cursor = page.next
+        return page._continue_with(
+            self,
+            lambda client: client.list_page(
+                path,
+                limit=limit,
+                cursor=cursor,
+                recursive=recursive,
+                glob=glob,
+                consistency=consistency,
+                max_staleness=max_staleness,
+                revision=revision,
+                timeout=timeout,
+                skip_pruned=skip_pruned,
+            ),
+        )
 
     @flatten_batches
     async def list(
@@ -361,7 +377,12 @@ class ListingMixin(BaseClientMixin):
         request = _build_export_request(
             path, timeout, "linearizable", revision, cursor=cursor, data_since=data_since, limit=limit
         )
-        return await self._fetch_json(request, ExportPage)
+        page = await self._fetch_json(request, ExportPage)
+        cursor = page.next
+        return page._continue_with(
+            self,
+            lambda client: client.export_page(path, cursor=cursor, data_since=data_since, limit=limit, timeout=timeout),
+        )
 
     @earlier_name
     def _export_pages(

@@ -44,11 +44,18 @@ class Trash(Namespace[C]):
         ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``restore``.
 
         A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
-        was later created at its path; use ``history.list`` to find it. To get the following page, pass a page's
-        ``next`` as ``before``. A page can have fewer than ``limit`` entries, or none. Raises NotFound, NotADirectory.
+        was later created at its path; use ``history.list`` to find it.
+
+        The result is a page of up to ``limit`` entries, which can be empty without being the last. A loop over it also
+        fetches all following pages. To get only the following page, pass a page's ``next`` as ``before``. Raises
+        NotFound, NotADirectory.
         """
         query = {"removed": "true", "recursive": "true", "limit": limit, "before": before}
-        return await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, **query)
+        page = await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, **query)
+        before = page.next
+        return page._continue_with(
+            self._client, lambda client: Trash(client).list(path, limit=limit, before=before, timeout=timeout)
+        )
 
     @call(was="undelete")
     async def restore(

@@ -115,9 +115,14 @@ class Retention(Namespace[C]):
         timeout: float | None = None,
     ) -> LockedVersionList:
         """List the versions at or below a path that have a retention or a legal hold, including those of deleted files.
-        To get the following page, pass a page's ``next`` as ``cursor``."""
+        The result is a page. A loop over it also fetches all following pages. To get only the following page, pass a
+        page's ``next`` as ``cursor``."""
         query = {"path": paths.normalize(path), "limit": limit, "cursor": cursor}
-        return await self._get("/v1/retention", LockedVersionList, timeout, **query)
+        page = await self._get("/v1/retention", LockedVersionList, timeout, **query)
+        cursor = page.next
+        return page._continue_with(
+            self._client, lambda client: Retention(client).list(path, limit=limit, cursor=cursor, timeout=timeout)
+        )
 
     async def _fetch_configs(self, path: str | None, timeout: float | None) -> builtins.list[ObjectLockConfig]:
         found = await self._get_if_supported(
