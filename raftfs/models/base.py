@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, KeysView
-from typing import Annotated, Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, TypeVar, overload
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -51,6 +51,12 @@ class _Page(_Response, Generic[T]):
     # Not a private attribute, which pydantic would compare, copy and pickle.
     __slots__ = ("_continuation",)
     _ITEMS: ClassVar[str]  # the name of the field that has the items
+
+    if not TYPE_CHECKING:
+
+        def __class_getitem__(cls, item: object) -> type[Self]:
+            """The type of the items is only for type checkers. pydantic would build a model for it at import."""
+            return cls
 
     def _continue_with(self, client: object, fetch: _Fetch) -> Self:
         """``fetch`` must not refer to this page, or a reference cycle would keep a dropped client open."""

@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import Enum
+from functools import cache
 from typing import Final, NamedTuple
 
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
@@ -202,6 +203,11 @@ def _route_regex(route: Route) -> str:
     return route.pattern or (path if "(" in path else f"{path}()")
 
 
+@cache  # slow to compile, and requests for files never need it
+def _all_routes_regex() -> re.Pattern[str]:
+    return re.compile("|".join(map(_route_regex, ROUTES.values())), re.DOTALL)
+
+
 _ROUTE_NAMES: Final = tuple(ROUTES)
 _PREFIX_ROUTES: Final = [
     (above, len(above) - 1, name)
@@ -209,7 +215,6 @@ _PREFIX_ROUTES: Final = [
     if parameter
 ]
 _FIXED_ROUTES: Final = {route.path: name for name, route in ROUTES.items() if not (route.pattern or "{" in route.path)}
-_ALL_ROUTES_REGEX: Final = re.compile("|".join(map(_route_regex, ROUTES.values())), re.DOTALL)
 ROUTES_WITH_SUBJECT: Final = {name for name, route in ROUTES.items() if re.search("{(id|name)}", route.path)}
 """Routes whose parameter is recorded as the request's subject in the audit log."""
 _API_PREFIXES_TEXT: Final = ", ".join(
@@ -244,7 +249,7 @@ def _match_route(path: str) -> tuple[str, str] | None:
             if path.startswith(("/%2F", "/%2f"), size):
                 return name, path[size + 1 :]
             return name, path[size:]
-    match = _ALL_ROUTES_REGEX.fullmatch(path)
+    match = _all_routes_regex().fullmatch(path)
     if match is None or match.lastindex is None:
         return None
     return _ROUTE_NAMES[match.lastindex - 1], match[match.lastindex]
