@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging  # noqa: F401  # its fork hook takes a lock that imports need, so ours must be registered later
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from importlib import import_module
 from typing import Any, Final
 
@@ -17,13 +17,15 @@ _pending: Final[set[str]] = set()  # the lazy modules that may not have been imp
 
 
 class LazyPackage:
-    """``names_by_module`` has the lazy modules of ``package``, each with the names that the package re-exports."""
+    """The lazy ``modules`` of a package. ``exports``: further lazy modules, each with the names that the package
+    re-exports from it, separated by whitespace."""
 
-    def __init__(self, package: str, names_by_module: Mapping[str, str]) -> None:
+    def __init__(self, package: str, modules: Collection[str], exports: Mapping[str, str] | None = None) -> None:
+        exports = exports or {}
         self._package = package
-        self._modules = set(names_by_module)
-        self._module_by_name = {name: module for module, names in names_by_module.items() for name in names.split()}
-        _pending.update(f"{package}.{module}" for module in names_by_module)
+        self._modules = {*modules, *exports}
+        self._module_by_name = {name: module for module, names in exports.items() for name in names.split()}
+        _pending.update(f"{package}.{module}" for module in self._modules)
 
     @property
     def exported_names(self) -> list[str]:

@@ -119,14 +119,26 @@ if TYPE_CHECKING:
 
 _LAZY = LazyPackage(
     __name__,
-    {
+    modules=[
+        "binding_conditions",
+        "bucket_policy",
+        "buckets",
+        "lifecycle",
+        "monitoring",
+        "object_lock",
+        "public_access",
+        "replication",
+        "sign_in",
+        "temporary_keys",
+        "transactions",
+        "undo",
+        "users",
+    ],
+    exports={
         "access": """
             Grant KeyRestriction S3Secret ShareEntry ShareList ShareRequest TokenEntry TokenList TokenRequest Whoami
         """,
         "base": "REVISION_MAX Consistency Problem",
-        "binding_conditions": "",
-        "bucket_policy": "",
-        "buckets": "",
         "cluster": """
             CertificateReport Check ClusterStatus Damage DiskReport FormatRange LeaderRef LeaderStatus Member
             MemberAddress MemberList MemberRequest MoveMemberRequest NewLeader NodeReport ReaderReport Role
@@ -140,23 +152,13 @@ _LAZY = LazyPackage(
             Bookmark Change ForgetRequest Forgotten PrunedHistory Removal SnapshotEntry SnapshotList SnapshotRequest
             UndeleteRequest Version VersionList VersionTagsRequest WatchEvent
         """,
-        "lifecycle": "",
         "locking": """
             DelegatedLock DelegationEntry DelegationList DelegationRequest DelegationReturn LeaseEntry LeaseList
             LeaseRenewal LeaseRequest LeaseTurn LockEntry LockList LockRequest
         """,
-        "monitoring": "",
-        "object_lock": "",
         "placement": "MemberPlacement PlacementPlan PlacementReport PlacementRequest WitnessReport",
-        "public_access": "",
         "quotas": "Quota QuotaList QuotaRequest",
-        "replication": "",
         "settings": "CORS_ORIGIN_PATTERN CorsOrigins CorsRequest Settings SettingsPatch",
-        "sign_in": "",
-        "temporary_keys": "",
-        "transactions": "",
-        "undo": "",
-        "users": "",
         "validation": "wrong_fields",
     },
 )

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TypedDict, Unpack
 
+from raftfs import models
 from raftfs.client.api import legacy
 from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.encoding import named_target, quote_path
@@ -18,20 +19,6 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, UpgradeUnfinished
-from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
-from raftfs.models.buckets import (
-    Bucket,
-    BucketList,
-    BucketPatch,
-    BucketRequest,
-    CorsRule,
-    HistoryPolicy,
-    HistoryPolicyList,
-    HistoryPolicyStatus,
-    NotificationRule,
-    PublicAccessBlock,
-)
-from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.validation import build_model
 
 _UPGRADE_ADVICE = (
@@ -43,11 +30,11 @@ class BucketChanges(TypedDict, total=False):
     """The settings of a bucket as keyword arguments. None removes a setting."""
 
     versioning: VersioningStatus | None
-    cors: Sequence[CorsRule | stored.CorsRule] | None
+    cors: Sequence[models.buckets.CorsRule | stored.CorsRule] | None
     tags: Mapping[str, str] | None
-    notifications: Sequence[NotificationRule | stored.NotificationRule] | None
+    notifications: Sequence[models.buckets.NotificationRule | stored.NotificationRule] | None
     ownership: ObjectOwnership | None
-    public_access_block: PublicAccessBlock | stored.PublicAccessBlock | None
+    public_access_block: models.buckets.PublicAccessBlock | stored.PublicAccessBlock | None
     expendable_history: bool | None
 
 
@@ -64,22 +51,24 @@ class Buckets(Namespace[C]):
         object_lock: bool = False,
         timeout: float | None = None,
         **settings: Unpack[BucketChanges],
-    ) -> Bucket:
+    ) -> models.buckets.Bucket:
         """Atomically create a private bucket with the ``settings`` of ``set``. ``object_lock`` enables object
         lock and versioning, and requires the admin role. Without versioning, ``expendable_history`` defaults to True.
         Raises AlreadyExists, and InvalidRequest for a name that S3 does not allow."""
-        lock = ObjectLockConfigRequest() if object_lock else None
-        body = build_model(BucketRequest, object_lock=lock, **settings)
-        return await self._write("PUT", _bucket_url(name), body, Bucket, timeout)
+        lock = models.object_lock.ObjectLockConfigRequest() if object_lock else None
+        body = build_model(models.buckets.BucketRequest, object_lock=lock, **settings)
+        return await self._write("PUT", _bucket_url(name), body, models.buckets.Bucket, timeout)
 
     @call(was="buckets")
-    async def list(self, *, history_bytes: bool = False, timeout: float | None = None) -> builtins.list[Bucket]:
+    async def list(
+        self, *, history_bytes: bool = False, timeout: float | None = None
+    ) -> builtins.list[models.buckets.Bucket]:
         """Return the buckets that you have permission to read, sorted by name. ``history_bytes``: also measure their
         histories, which can take seconds."""
-        found = list[Bucket]()
+        found = list[models.buckets.Bucket]()
         cursor = None
         while True:
-            get_page = partial(self._get, "/v1/buckets", BucketList, timeout, cursor=cursor)
+            get_page = partial(self._get, "/v1/buckets", models.buckets.BucketList, timeout, cursor=cursor)
             page = await (legacy.get_with_history_bytes(get_page) if history_bytes else get_page())
             found += page.buckets
             if page.next is None:
@@ -87,9 +76,9 @@ class Buckets(Namespace[C]):
             cursor = page.next
 
     @call(was="bucket")
-    async def show(self, name: str, *, timeout: float | None = None) -> Bucket:
+    async def show(self, name: str, *, timeout: float | None = None) -> models.buckets.Bucket:
         """Return the settings and usage of a bucket, which is a top-level directory. Raises NotFound."""
-        return await self._get(_bucket_url(name), Bucket, timeout)
+        return await self._get(_bucket_url(name), models.buckets.Bucket, timeout)
 
     @call(was="set_bucket")
     async def set(
@@ -99,7 +88,7 @@ class Buckets(Namespace[C]):
         if_match: FileRevision | None = None,
         timeout: float | None = None,
         **settings: Unpack[BucketChanges],
-    ) -> Bucket:
+    ) -> models.buckets.Bucket:
         """Atomically change the given settings of a bucket. None removes a setting, and the others stay as they are.
 
         - ``versioning``: "Enabled" or "Suspended". Enabling it gives the bucket an unlimited history policy.
@@ -114,8 +103,8 @@ class Buckets(Namespace[C]):
         ``public=True``, ``set_policy``, ``admin.quotas.set`` and ``admin.retention.enable``. Raises NotFound, and
         ObjectLocked for suspending versioning under object lock.
         """
-        body = build_model(BucketPatch, if_match=if_match, **settings)
-        return await self._write("PATCH", _bucket_url(name), body, Bucket, timeout)
+        body = build_model(models.buckets.BucketPatch, if_match=if_match, **settings)
+        return await self._write("PATCH", _bucket_url(name), body, models.buckets.Bucket, timeout)
 
     @call(was="delete_bucket")
     async def delete(self, name: str, *, force: bool = False, timeout: float | None = None) -> None:
@@ -128,7 +117,7 @@ class Buckets(Namespace[C]):
     async def show_policy(self, bucket: str) -> str | None:
         """Return the JSON text of a bucket's S3 policy, if it has one."""
         found = await self._get_if_supported(
-            Since.POLICIES, "bucket policies", named_target("policies", bucket), PolicyEntry, None
+            Since.POLICIES, "bucket policies", named_target("policies", bucket), models.bucket_policy.PolicyEntry, None
         )
         return None if found is None else found.document
 
@@ -137,7 +126,9 @@ class Buckets(Namespace[C]):
         """Replace a bucket's S3 policy atomically. None deletes it, and revokes the public shares in the bucket, except
         its ACL. Raises NotFound, InvalidRequest."""
         if document is not None:
-            request = json_request("PUT", named_target("policies", bucket), PolicyRequest(document=document), None)
+            request = json_request(
+                "PUT", named_target("policies", bucket), models.bucket_policy.PolicyRequest(document=document), None
+            )
             await self._client._transport.send(request, read_response)
             return
         try:
@@ -152,19 +143,24 @@ class HistoryPolicies(Namespace[C]):
     _upgrade_advice = _UPGRADE_ADVICE
 
     @call(was="history_policy")
-    async def show(self, path: StorePath, *, timeout: float | None = None) -> HistoryPolicyStatus:
+    async def show(self, path: StorePath, *, timeout: float | None = None) -> models.buckets.HistoryPolicyStatus:
         """Return the history policy that applies to a path, which may be that of a directory above it, and the usage of
         the kept versions below the path. ``policy`` is None if only the cluster's history applies. Raises NotFound."""
-        return await self._get(_history_policy_url(path), HistoryPolicyStatus, timeout)
+        return await self._get(_history_policy_url(path), models.buckets.HistoryPolicyStatus, timeout)
 
     @call(was="history_policies")
-    async def list(self, *, timeout: float | None = None) -> builtins.list[HistoryPolicyStatus]:
+    async def list(self, *, timeout: float | None = None) -> builtins.list[models.buckets.HistoryPolicyStatus]:
         """Return the history policies of all directories that you have permission to read, sorted by path."""
-        found = list[HistoryPolicyStatus]()
+        found = list[models.buckets.HistoryPolicyStatus]()
         after = ""
         while True:
             page = await self._get_if_supported(
-                Since.KEPT_VERSIONS, "history policies", "/v1/history-policies", HistoryPolicyList, timeout, after=after
+                Since.KEPT_VERSIONS,
+                "history policies",
+                "/v1/history-policies",
+                models.buckets.HistoryPolicyList,
+                timeout,
+                after=after,
             )
             if page is None:
                 return []
@@ -175,8 +171,8 @@ class HistoryPolicies(Namespace[C]):
 
     @call(was="set_history_policy")
     async def set(
-        self, path: StorePath, policy: HistoryPolicy | None, *, timeout: float | None = None
-    ) -> HistoryPolicyStatus:
+        self, path: StorePath, policy: models.buckets.HistoryPolicy | None, *, timeout: float | None = None
+    ) -> models.buckets.HistoryPolicyStatus:
         """Set the history policy of a directory; None removes it. ``HistoryPolicy()`` keeps all versions. Requires the
         admin role for the directory. Raises NotFound, NotADirectory.
 
@@ -188,7 +184,7 @@ class HistoryPolicies(Namespace[C]):
             request = Request("DELETE", url, mutation=True, timeout_s=timeout, ok_statuses=frozenset({200}))
         else:
             request = json_request("PUT", url, policy, timeout)
-        return await self._fetch(request, HistoryPolicyStatus)
+        return await self._fetch(request, models.buckets.HistoryPolicyStatus)
 
 
 def _bucket_url(name: str) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias, cast
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
@@ -23,7 +23,6 @@ from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import IN_PLACE
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Entry, ObjectLockRequest
-from raftfs.models.transactions import ComposeRequest, FilePart
 from raftfs.models.validation import build_model
 
 
@@ -55,15 +54,15 @@ class Held:
 Part: TypeAlias = StorePath | Slice | Held | Bytes | SeekableBody
 
 
-def to_file_part(part: Part) -> FilePart:
+def to_file_part(part: Part) -> models.transactions.FilePart:
     """Convert a part to its JSON model. The part's data must be in the store, or small enough to send inline."""
     if isinstance(part, (bytes, bytearray, memoryview)):
-        return FilePart(data=bytes(part))
+        return models.transactions.FilePart(data=bytes(part))
     if isinstance(part, Held):
-        return build_model(FilePart, upload=part.upload)
+        return build_model(models.transactions.FilePart, upload=part.upload)
     part = part if isinstance(part, Slice) else Slice(cast("StorePath", part))
     return build_model(
-        FilePart,
+        models.transactions.FilePart,
         path=paths.normalize(part.path),
         offset=part.offset,
         length=part.length,
@@ -83,7 +82,9 @@ def _find_new_bodies(parts: list[Part]) -> dict[int, SeekableBody]:
     return bodies
 
 
-async def _inline_or_upload_parts(parts: list[Part], target: str, stager: ContentStager) -> list[FilePart]:
+async def _inline_or_upload_parts(
+    parts: list[Part], target: str, stager: ContentStager
+) -> list[models.transactions.FilePart]:
     """Convert the parts of the file ``target`` to their JSON models. New data is uploaded unless all of it is small."""
     new_bodies = _find_new_bodies(parts)
     inline_max = limits.PATCH_BYTES_MAX if len(parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
@@ -93,9 +94,9 @@ async def _inline_or_upload_parts(parts: list[Part], target: str, stager: Conten
     async def add_part(number: int) -> None:
         body = new_bodies[number]
         if inline or not body.size:
-            file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
+            file_parts[number] = models.transactions.FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
         else:
-            file_parts[number] = FilePart(upload=await stager.send(target, body))
+            file_parts[number] = models.transactions.FilePart(upload=await stager.send(target, body))
         body.on_progress(body.size)  # the stager reports no progress for batched contents
 
     if inline:  # nothing is uploaded, so tasks would only add latency
@@ -144,7 +145,7 @@ class ComposeMixin(BaseClientMixin):
         async with ContentStager(self._transport, timeout_s=timeout) as stager:
             file_parts = await _inline_or_upload_parts(list(parts), target, stager)
             request = build_model(
-                ComposeRequest,
+                models.transactions.ComposeRequest,
                 path=target,
                 parts=file_parts,
                 content_type=content_type,

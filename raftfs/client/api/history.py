@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from functools import partial
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
@@ -29,17 +29,6 @@ from raftfs.errors import (
     Unauthorized,
     UpgradeUnfinished,
 )
-from raftfs.models import (
-    Bookmark,
-    ForgetRequest,
-    Forgotten,
-    Removal,
-    SnapshotList,
-    Version,
-    VersionList,
-    VersionTagsRequest,
-)
-from raftfs.models.undo import ChangeList, UndoneChange, UndoRequest, UndoResult
 from raftfs.models.validation import build_model
 
 _OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
@@ -56,19 +45,28 @@ class History(Namespace[C]):
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
         before: StoreRevision | None = None,
         timeout: float | None = None,
-    ) -> VersionList:
+    ) -> models.VersionList:
         """Return the versions of a path, newest first, even if the path has been deleted. The ``at`` field of each item
         in ``versions`` is the revision at which you can read or restore that version.
 
-        Each page has up to ``limit`` versions. To get the following page, pass a page's ``next`` as ``before``.
+        The result is a page of up to ``limit`` versions. A loop over it also fetches all following pages. To get only
+        the following page, pass a page's ``next`` as ``before``.
         """
-        return await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, limit=limit, before=before)
+        page = await self._get(
+            f"/v1/history{quote_path(path)}", models.VersionList, timeout, limit=limit, before=before
+        )
+        before = page.next
+        return page._continue_with(
+            self._client, lambda client: History(client).list(path, limit=limit, before=before, timeout=timeout)
+        )
 
     @call(was="find_version")
-    async def show(self, path: StorePath, version_id: str, *, timeout: float | None = None) -> Version | Removal | None:
+    async def show(
+        self, path: StorePath, version_id: str, *, timeout: float | None = None
+    ) -> models.Version | models.Removal | None:
         """Return the version or delete marker of a file that has this S3 version ID, or None if there is none. To read
         a version, pass its ``at`` as the ``revision`` of ``read``."""
-        page = await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, version_id=version_id)
+        page = await self._get(f"/v1/history{quote_path(path)}", models.VersionList, timeout, version_id=version_id)
         if page.versions:
             return page.versions[0]
         return next(iter(page.removals), None)
@@ -86,7 +84,7 @@ class History(Namespace[C]):
         bypass_governance: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
-    ) -> Forgotten:
+    ) -> models.Forgotten:
         """Permanently delete individual versions of a file, regardless of the history settings. Their data is erased
         from all members within 20 minutes; ``admin.cluster.wait_erased`` waits for that. This cannot be undone.
 
@@ -109,7 +107,7 @@ class History(Namespace[C]):
         revision_list = [revisions] if isinstance(revisions, int) else list(revisions)
         id_list = [version_ids] if isinstance(version_ids, str) else list(version_ids)
         body = build_model(
-            ForgetRequest,
+            models.ForgetRequest,
             path=paths.normalize(path),
             revisions=revision_list,
             version_ids=id_list or None,
@@ -119,13 +117,13 @@ class History(Namespace[C]):
         )
         claim = condition_headers(None, lease=lease)
         try:
-            return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
+            return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
         except ObjectLocked:
             if not bypass_governance:
                 raise
         # Sent only when needed: many S3 clients always ask for the bypass, which a cluster on format 4 rejects.
         body.bypass_governance = True
-        return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
+        return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
 
     @call(was="tag_version")
     async def tag(
@@ -133,7 +131,9 @@ class History(Namespace[C]):
     ) -> None:
         """Replace the S3 tags of a noncurrent version. Raises NotFound, and PreconditionFailed for the current version,
         whose tags are its metadata key ``s3:tags``."""
-        body = build_model(VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags))
+        body = build_model(
+            models.VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags)
+        )
         request = json_request("POST", "/v1/version-tags", body, timeout)
         await self._send(dataclasses.replace(request, ok_statuses=frozenset({204})))
 
@@ -146,21 +146,27 @@ class History(Namespace[C]):
         until: StoreRevision | Moment | None = None,
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
-    ) -> ChangeList:
+    ) -> models.undo.ChangeList:
         """Return a page of the changes that a token or person has made, newest first. Requires ``admin:/``.
 
         - ``author``: a token's name, or the ``id`` of any ``Author``. A person can also be given as ``PROVIDER:SUB``.
         - ``since``, ``until``: revisions, or times or snapshots as for ``revision_at``. By default, ``until`` is now.
 
-        To get the following page, pass a page's ``next`` as ``until``, and its ``since`` as ``since``. A page can be
-        empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``,
-        and NotFound if the author is unknown.
+        A loop over the page also fetches all following pages. To get only the following page, pass a page's ``next`` as
+        ``until``, and its ``since`` as ``since``. A page can be empty without being the last. Raises Pruned if the
+        record of changes does not reach back to ``since``, and NotFound if the author is unknown.
         """
         first = await self._first_revision(since, timeout)
         last = None if until is None else await self._revision_of(until, timeout)
         query = {"author": author, "since": first, "limit": limit, "until": last}
         with advising_upgrade(_OLD_RELEASE):
-            return await self._get("/v1/changes", ChangeList, timeout, **query)
+            page = await self._get("/v1/changes", models.undo.ChangeList, timeout, **query)
+        first = page.since
+        last = page.next
+        return page._continue_with(
+            self._client,
+            lambda client: History(client).changes(author, since=first, until=last, limit=limit, timeout=timeout),
+        )
 
     @call(was="undo")
     async def undo(
@@ -171,7 +177,7 @@ class History(Namespace[C]):
         until: StoreRevision | Moment | None = None,
         dry_run: bool = False,
         timeout: float | None = None,
-    ) -> UndoResult:
+    ) -> models.undo.UndoResult:
         """Undo the changes that ``changes`` lists, except at paths that someone else has changed afterwards. With
         ``dry_run``, only report what would be done. Requires ``admin:/``. ``timeout`` applies to each request.
 
@@ -179,16 +185,16 @@ class History(Namespace[C]):
         each of the returned ``changes``: a path that cannot be undone does not stop the others.
         """
         body = build_model(
-            UndoRequest,
+            models.undo.UndoRequest,
             author=author,
             since=await self._first_revision(since, timeout),
             dry_run=dry_run,
             until=None if until is None else await self._revision_of(until, timeout),
         )
-        changes: dict[tuple[str, ...], UndoneChange] = {}
+        changes: dict[tuple[str, ...], models.undo.UndoneChange] = {}
         while True:
             try:
-                page = await self._write("POST", "/v1/undo", body, UndoResult, timeout)
+                page = await self._write("POST", "/v1/undo", body, models.undo.UndoResult, timeout)
             except NoSuchRoute:
                 raise UpgradeUnfinished(_OLD_RELEASE, outcome="not_applied") from None
             except RaftfsError as error:
@@ -226,7 +232,7 @@ class History(Namespace[C]):
         return (await send_page_request(self._client._fetch_listing, request, skip_pruned=True)).revision
 
     @call(was="bookmark")
-    async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
+    async def bookmark(self, after: models.Bookmark | None = None, *, timeout: float | None = None) -> models.Bookmark:
         """Return a bookmark, which identifies the current position in the store's history.
 
         A program that caches the state of the store should save a bookmark with that state, and pass it as ``after``
@@ -235,7 +241,7 @@ class History(Namespace[C]):
         ``timeline`` detects this only while the store's revision is lower than the bookmark's.
         """
         try:
-            return await self._get("/v1/bookmark", Bookmark, timeout, **since_query_params(after))
+            return await self._get("/v1/bookmark", models.Bookmark, timeout, **since_query_params(after))
         except NoSuchRoute:
             return await legacy.current_bookmark(partial(self._client.revision, timeout=timeout), after)
 
@@ -255,7 +261,7 @@ async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: floa
     """Return the revision of the snapshot named ``at``, or else None if that is a time. Raises InvalidRequest."""
     is_time = parses_as_time(at)
     try:
-        found = await client._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)
+        found = await client._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), models.SnapshotList)
     except (Forbidden, Unauthorized) as error:  # a client that may not list snapshots cannot use their names
         if is_time:
             return None
@@ -273,12 +279,12 @@ async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: floa
     )
 
 
-def _identify(change: UndoneChange) -> tuple[str, ...]:
+def _identify(change: models.undo.UndoneChange) -> tuple[str, ...]:
     """Several streaks of changes can report the same path, but each thing that was skipped needs its own line."""
     return change.path, change.result, change.detail if change.result == "skipped" else ""
 
 
-def since_query_params(since: StoreRevision | Bookmark | None) -> dict[str, str]:
-    if not isinstance(since, Bookmark):
+def since_query_params(since: StoreRevision | models.Bookmark | None) -> dict[str, str]:
+    if not isinstance(since, models.Bookmark):
         return {} if since is None else {"since": str(since)}
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})

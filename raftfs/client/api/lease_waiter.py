@@ -9,7 +9,7 @@ import time
 from functools import partial
 from typing import Final, Self
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import legacy
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http.cancellation import clean_up
@@ -20,7 +20,6 @@ from raftfs.client.http.routing.first_contact import has_any_responded
 from raftfs.client.http.transport import Transport
 from raftfs.common.net.tokens import make_key
 from raftfs.errors import DeadlineExceeded, LeaseHeld, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.models import LeaseTurn
 
 _log = logging.getLogger(__name__)
 
@@ -116,12 +115,12 @@ class LeaseWaiter:
             else:
                 await asyncio.wait([self._permit], timeout=pause_s)
 
-    async def _request_turn(self, wait_s: float) -> LeaseTurn | None:
+    async def _request_turn(self, wait_s: float) -> models.LeaseTurn | None:
         query = {**self._query, "wait": f"{wait_s:.3f}"}
         request = Request("POST", self._target, query=query, is_held=wait_s > 0, timeout_s=self._turn_timeout_s())
         self.has_queue = True
         try:
-            turn = await self._transport.send(request, partial(read_response_as_model, LeaseTurn))
+            turn = await self._transport.send(request, partial(read_response_as_model, models.LeaseTurn))
         except legacy.NO_LEASE_QUEUES:
             self.has_queue = False
             return None

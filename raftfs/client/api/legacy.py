@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final, TypeVar
 
+from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.http.request import Request, json_request
@@ -27,14 +28,7 @@ from raftfs.errors import (
     UpgradeUnfinished,
     UploadNotFound,
 )
-from raftfs.models import Bookmark, ClusterStatus, Entry, UndeleteRequest
-from raftfs.models.transactions import (
-    AppendOperation,
-    ComposeRequest,
-    TransactionRequest,
-    TransactionResult,
-    wrong_version_error,
-)
+from raftfs.models import Entry
 
 T = TypeVar("T")
 
@@ -66,7 +60,7 @@ OLD_FRONTEND: Final = (UpgradeUnfinished,)  # up to 0.2.1, in front of newer nod
 async def require_format_below(client: BaseClientMixin, format: int, feature: str, timeout: float | None) -> None:
     """After NoSuchRoute, make sure that the cluster lacks a feature. A frontend up to release 0.2.1 may not know its
     routes either, but the cluster behind it may use the feature."""
-    status = await client._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
+    status = await client._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), models.ClusterStatus)
     if (status.format or 0) >= format:
         raise UpgradeUnfinished(f"the frontend is too old to report {feature}: upgrade it") from None
 
@@ -92,7 +86,9 @@ async def get_with_history_bytes(get_page: Callable[..., Awaitable[T]]) -> T:
         return await get_page()
 
 
-async def current_bookmark(read_revision: Callable[[], Awaitable[StoreRevision]], after: Bookmark | None) -> Bookmark:
+async def current_bookmark(
+    read_revision: Callable[[], Awaitable[StoreRevision]], after: models.Bookmark | None
+) -> models.Bookmark:
     """``history.bookmark`` for releases up to 0.1.2, which have no timelines."""
     if after is not None and after.timeline is not None:
         raise UpgradeUnfinished(
@@ -102,21 +98,25 @@ async def current_bookmark(read_revision: Callable[[], Awaitable[StoreRevision]]
     revision = await read_revision()
     if after is not None and after.revision > revision:
         raise Diverged.at(after.revision, revision)
-    return Bookmark(revision=revision)
+    return models.Bookmark(revision=revision)
 
 
 async def bookmark_at(
-    verify: Callable[[Bookmark | None], Awaitable[Bookmark]], revision: StoreRevision, after: Bookmark | None
-) -> Bookmark:
+    verify: Callable[[models.Bookmark | None], Awaitable[models.Bookmark]],
+    revision: StoreRevision,
+    after: models.Bookmark | None,
+) -> models.Bookmark:
     """Releases up to 0.1.2 have no timelines. ``verify`` is ``history.bookmark``."""
-    found = Bookmark(revision=revision)
+    found = models.Bookmark(revision=revision)
     await verify(after)
     await verify(found)
     return found
 
 
 async def send_compositions(
-    client: BaseClientMixin, compositions: Sequence[ComposeRequest], send: Callable[[], Awaitable[T]]
+    client: BaseClientMixin,
+    compositions: Sequence[models.transactions.ComposeRequest],
+    send: Callable[[], Awaitable[T]],
 ) -> T:
     """Call ``send``, which encodes and sends a request that contains ``compositions``. Releases up to 0.2.0 cannot
     check the versions of their parts, so check them here, replace the parts, and call ``send`` again."""
@@ -137,7 +137,7 @@ async def send_compositions(
                 located[key] = await locate(client, part.path, part.revision)
             entry, at = located[key]
             if entry.revision != part.version:
-                raise wrong_version_error(part.path, entry.revision, part.version)
+                raise models.transactions.wrong_version_error(part.path, entry.revision, part.version)
             parts.append(part.model_copy(update={"revision": at, "version": None}))
         composition.parts = parts
     return await send()
@@ -149,7 +149,7 @@ async def append_in_transaction(
     """Releases up to 0.3.0 reject the upload of a PATCH. Any other reason for that rejection recurs here."""
     path = str(request.filenames[0])
     headers = request.headers
-    append = AppendOperation(
+    append = models.transactions.AppendOperation(
         path=path,
         upload=body.upload.name,
         size=body.size,
@@ -161,20 +161,23 @@ async def append_in_transaction(
     sent = json_request(
         "POST",
         "/v1/transactions",
-        TransactionRequest(operations=[append]),
+        models.transactions.TransactionRequest(operations=[append]),
         request.timeout_s,
         query={name: value for name, value in request.query.items() if name == "ack"},
         headers={name: value for name, value in headers.items() if name == "Raftfs-Lease"},
     )
     try:
-        result = await client._fetch_json(sent, TransactionResult)
+        result = await client._fetch_json(sent, models.transactions.TransactionResult)
     except UploadNotFound as error:  # during an upgrade, a newer leader may have applied the first request
         raise UnknownOutcome(f"the append may or may not have been applied: {error.detail}") from error
     return await fetch_committed_entry(stat, path, result, request.timeout_s)
 
 
 async def fetch_committed_entry(
-    stat: Callable[..., Awaitable[Entry]], path: str, result: TransactionResult, timeout: float | None
+    stat: Callable[..., Awaitable[Entry]],
+    path: str,
+    result: models.transactions.TransactionResult,
+    timeout: float | None,
 ) -> Entry:
     """Return the entry that the only operation of a transaction has put at ``path``."""
     try:
@@ -185,7 +188,9 @@ async def fetch_committed_entry(
         return Entry(path=path, name=paths.split(path)[1], created_ms=now_ms, modified_ms=now_ms, **known)
 
 
-async def undelete_as_removed(body: UndeleteRequest, send: Callable[[UndeleteRequest], Awaitable[Entry]]) -> Entry:
+async def undelete_as_removed(
+    body: models.UndeleteRequest, send: Callable[[models.UndeleteRequest], Awaitable[Entry]]
+) -> Entry:
     """Nodes up to release 0.5.0 reject ``as_removed``, but always behave that way."""
     try:
         return await send(body)

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import legacy, transfer
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.http.request import Request
@@ -18,7 +18,6 @@ from raftfs.common.net.tokens import part_name
 from raftfs.common.protocol.headers import EXACT_COPY
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.errors import DeadlineExceeded, Unavailable
-from raftfs.models.transactions import FilePart
 
 _NO_CONTENT: Final = frozenset({204})
 _BATCHED_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
@@ -144,7 +143,7 @@ class ContentStager:
         await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
 
-async def copy_to_upload(transport: Transport, name: str, path: str, source: FilePart) -> None:
+async def copy_to_upload(transport: Transport, name: str, path: str, source: models.transactions.FilePart) -> None:
     """Make the upload ``name`` hold a range of a file version, without transferring it. Raises Pruned or Conflict if
     that version is gone, and InvalidRequest if the server's release is older."""
     fields = source.model_dump(include={"revision", "version", "offset", "length"}, exclude_none=True)

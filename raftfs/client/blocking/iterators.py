@@ -6,10 +6,10 @@ import os
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Self, TypeAlias, TypeVar
 
+from raftfs import models
 from raftfs.client.api.watching import AsyncWatch, poll_timeouts
 from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.iterators import BatchIterator
-from raftfs.models import WatchEvent
 
 T = TypeVar("T")
 RunOnLoop: TypeAlias = Callable[[Callable[[Any], Coroutine[Any, Any, Any]]], Any]
@@ -60,7 +60,7 @@ class BlockingIterator(Generator[T, None, None]):
         raise kind if error is None else error
 
 
-class Watch(BlockingIterator[WatchEvent]):
+class Watch(BlockingIterator["models.WatchEvent"]):
     """The iterator that ``Client.watch`` returns. A ``with`` block starts it at once, so that it sees all later
     changes, and closes it at the end. A KeyboardInterrupt neither ends it nor loses an event."""
 
@@ -74,13 +74,13 @@ class Watch(BlockingIterator[WatchEvent]):
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    def __next__(self) -> WatchEvent:
+    def __next__(self) -> models.WatchEvent:
         event = self.poll(self._source._timeout_s)
         if event is None:
             raise StopIteration if self.closed else self._source._timeout_error()
         return event
 
-    def poll(self, timeout: float | None) -> WatchEvent | None:
+    def poll(self, timeout: float | None) -> models.WatchEvent | None:
         """Return the next event, or None if there is none within ``timeout`` seconds or the watch is closed."""
         for left_s in poll_timeouts(timeout):
             if self._source._items or not self._fetch(left_s):

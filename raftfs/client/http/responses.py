@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 from multidict import istr
 from pydantic import BaseModel, ValidationError
 
-from raftfs import errors
+from raftfs import errors, models
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, read_body, response_url
 from raftfs.common.paths import StorePath
@@ -31,7 +31,7 @@ from raftfs.common.redaction import redact
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
-from raftfs.models import Author, Entry, ObjectLock, Problem, Version, wrong_fields
+from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -236,10 +236,10 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
         raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
 
 
-def parse_version(entry: Entry, headers: Mapping[str, str], url: str) -> Version:
+def parse_version(entry: Entry, headers: Mapping[str, str], url: str) -> models.Version:
     """Complete the entry in the response to a read by version ID. Raises BadAnswer."""
     try:
-        return Version.model_validate({**dict(entry), **json.loads(headers[VERSION_SPAN])})
+        return models.Version.model_validate({**dict(entry), **json.loads(headers[VERSION_SPAN])})
     except (KeyError, TypeError, ValueError):
         raise BadAnswer(f"the response from {url} has no valid {VERSION_SPAN}") from None
 

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeAlias, TypeVar
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client import stored_sessions
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.request import Request, json_request
@@ -21,8 +21,6 @@ from raftfs.client.options import Options
 from raftfs.common.net.tokens import digest_of, make_token, read_jwt
 from raftfs.common.redaction import Secret, redact
 from raftfs.errors import DeadlineExceeded, Forbidden, NotFound, RaftfsError, Unauthorized, Unavailable, UnknownOutcome
-from raftfs.models import LeaderStatus, TokenEntry
-from raftfs.models.sign_in import SignInRequest
 from raftfs.models.validation import build_model
 
 T = TypeVar("T")
@@ -40,7 +38,7 @@ def _uses_session(request: Request) -> bool:
 
 async def fetch_cluster_identity(fetch: Fetch, options: Options, timeout_s: float | None = None) -> str | None:
     response = await fetch(Request("GET", "/v1/cluster/leader", timeout_s=timeout_s))
-    return parse_model(LeaderStatus, response, options.endpoints[0]).identity
+    return parse_model(models.LeaderStatus, response, options.endpoints[0]).identity
 
 
 class SessionKeeper:
@@ -158,12 +156,12 @@ class SessionKeeper:
         sent_s = time.monotonic()
         digest = digest_of(token)
         assert digest is not None
-        body = build_model(SignInRequest, jwt=read_jwt(given), sha256=digest.hex())
+        body = build_model(models.sign_in.SignInRequest, jwt=read_jwt(given), sha256=digest.hex())
         try:
             response = await fetch(json_request("POST", "/v1/session", body, timeout_s))
         except UnknownOutcome as error:  # the caller would take it for the outcome of its own request
             raise Unavailable(f"the sign-in with the JWT did not finish: {error.detail}") from None
-        entry = parse_model(TokenEntry, response, self._options.endpoints[0])
+        entry = parse_model(models.TokenEntry, response, self._options.endpoints[0])
         lifetime_s = math.inf if entry.expires_ms is None else (entry.expires_ms - entry.created_ms) / 1000
         self._credentials = Credentials(token)
         self._due_s = sent_s + lifetime_s / 2
