@@ -6,10 +6,10 @@ import inspect
 import os
 import sys
 import traceback
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import IO, Any, Literal, Protocol, Union, get_args, get_origin, runtime_checkable
+from typing import IO, Any, Literal, Protocol, TypeAlias, Union, get_args, get_origin, runtime_checkable
 
 
 @runtime_checkable
@@ -22,6 +22,33 @@ class BinaryReader(Protocol):
 @runtime_checkable
 class BinaryWriter(Protocol):
     def write(self, data: bytes, /) -> object: ...
+
+
+@runtime_checkable
+class AsyncBinaryReader(Protocol):
+    """A file such as FastAPI's ``UploadFile``, an ``asyncio.StreamReader``, or one of aiofiles or anyio."""
+
+    def read(self, size: int, /) -> Awaitable[bytes]: ...
+
+
+@runtime_checkable
+class HttpMessage(Protocol):
+    """A request or response of aiohttp."""
+
+    @property
+    def content(self) -> AsyncBinaryReader: ...
+
+    def read(self) -> Awaitable[bytes]: ...
+
+
+@runtime_checkable
+class AsyncSender(Protocol):
+    """A byte stream of anyio. Other asynchronous targets are a ``BinaryWriter``."""
+
+    def send(self, data: bytes, /) -> Awaitable[object]: ...
+
+
+AsyncSource: TypeAlias = AsyncBinaryReader | HttpMessage | AsyncIterable[bytes]
 
 
 def wrong_type(name: str, expected: str, value: object) -> TypeError:

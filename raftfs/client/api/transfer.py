@@ -11,7 +11,7 @@ import errno
 import os
 import stat as stat_flags
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
@@ -259,6 +259,20 @@ async def save_download_to_file(
         on_progress(done)
         await wait_for_callbacks()
     await run(lambda: file.flush())  # the lookup may run the caller's code too
+
+
+async def save_download_to_async_file(download: Download, file: object, on_progress: Callable[[int], None]) -> None:
+    from raftfs.client import async_files  # kept out of a client's start-up
+
+    download.waive_permit()  # the file may be a slow peer's connection, which must not hold up other downloads
+    done = 0
+    async with aclosing(download.chunks()) as chunks:
+        async for group in _group_chunks(chunks):
+            block = b"".join(group)
+            await async_files.write_block(file, block)
+            done += len(block)
+            on_progress(done)
+    await async_files.flush(file)
 
 
 async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:

@@ -44,6 +44,9 @@ class ArgumentPreparer:
             if value is None or type(value) in _PLAIN_TYPES:
                 continue
             if name == self._content_name and not isinstance(value, os.PathLike):
+                from raftfs.client.async_files import reject_async_file  # kept out of a client's start-up
+
+                reject_async_file(name, value)
                 relay = relay or CallbackRelay()
                 continue
             if not isinstance(value, kind):

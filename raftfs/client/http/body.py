@@ -17,12 +17,13 @@ import stat as stat_flags
 import sys
 import zlib
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
+from raftfs.client.argument_types import AsyncSource
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.sources import as_bytes, can_rewind, is_plain_file, iter_blocks, measure_rest, read_blocks
@@ -84,8 +85,8 @@ class SeekableBody(Body):
         """Yield the body from the offset ``start``."""
 
 
-Source: TypeAlias = Bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes] | Body
-"""The data that ``write`` accepts: bytes, a binary file, a (possibly asynchronous) iterable of bytes, or a ``Body``."""
+Source: TypeAlias = Bytes | IO[bytes] | Iterable[bytes] | AsyncSource | Body
+"""The data that ``write`` accepts: bytes, a ``Body``, or a (possibly asynchronous) binary file or iterable of bytes."""
 
 
 class BufferBody(SeekableBody):
@@ -256,9 +257,13 @@ class StreamBody(Body):
 
 
 async def open_body(data: Source) -> Body:
-    """Like ``make_body``, but call no method of a file or an iterable on the event loop."""
-    if isinstance(data, (bytes, bytearray, memoryview, Body, AsyncIterable)):
+    """Like ``make_body``, but also for asynchronous data. It calls no blocking method on the event loop."""
+    if isinstance(data, (bytes, bytearray, memoryview, Body)):
         return make_body(data)
+    from raftfs.client.async_files import iter_async_blocks  # kept out of a client's start-up
+
+    if (blocks := iter_async_blocks(data)) is not None:
+        return StreamBody(blocks)
     return await run_callers_code(make_body, data)
 
 
@@ -269,8 +274,6 @@ def make_body(data: Source) -> Body:
         return source
     if isinstance(source, (bytes, bytearray, memoryview)):
         return BytesBody(source)
-    if isinstance(source, AsyncIterable):
-        return StreamBody(aiter(source))
     blocks = iter_blocks(source)
     if not can_rewind(source):
         # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.

@@ -98,6 +98,10 @@ class Download:
     def __repr__(self) -> str:
         return f"<Download of {self.pinned.target}, at byte {self._position}, from {self.start} to {self.stop}>"
 
+    def waive_permit(self) -> None:
+        """Undo ``use_permit``, before the first read."""
+        self._needs_permit = False
+
     async def chunks(self) -> AsyncGenerator[bytes, None]:
         """Yield the data. Raises request errors, and Unavailable after too many attempts without progress."""
         failures = 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import inspect
 import io
 import os
 import select
@@ -22,6 +23,8 @@ def iter_blocks(source: object) -> Iterator[bytes]:
     is_file = hasattr(source, "read")
     if isinstance(source, (str, io.TextIOBase)) or not (is_file or isinstance(source, Iterable)):
         raise TypeError(f"data must be bytes, not {type(source).__name__}{_type_error_hint(source)}")
+    if is_file and inspect.iscoroutinefunction(cast("IO[bytes]", source).read):
+        raise TypeError(f"data cannot be read in blocks, because `read` of {type(source).__name__} takes no size")
     if is_file:
         return _join_small_chunks(read_blocks(cast("IO[bytes]", source)))
     return _join_small_chunks(cast("Iterable[object]", source))
@@ -55,9 +58,17 @@ def read_blocks(file: IO[bytes]) -> Iterator[bytes]:
             block = read(CLIENT_BLOCK_BYTES)
         if block is None:
             raise BlockingIOError(errno.EAGAIN, "the file has no data yet, and has not ended: pass a blocking file")
+        if inspect.isawaitable(block):
+            raise _awaitable_error(block)
         if not block:
             return
         yield block
+
+
+def _awaitable_error(result: object) -> TypeError:
+    if inspect.iscoroutine(result):
+        result.close()
+    return TypeError("the file's `read` returned an awaitable: declare it with `async def`, and use AsyncClient")
 
 
 def is_plain_file(file: object) -> bool:

@@ -8,6 +8,7 @@ from tempfile import SpooledTemporaryFile
 from typing import NamedTuple
 
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.sources import as_bytes
 from raftfs.client.threads import to_thread
 from raftfs.common.native_threads import native_lock
 from raftfs.limits import CLIENT_BLOCK_BYTES, TRANSACTION_MEMORY_BYTES_MAX
@@ -34,6 +35,19 @@ class Spool:
             for chunk in chunks
             for start in range(0, len(chunk), CLIENT_BLOCK_BYTES)
         ]
+        return _CopiedBody(self, extents)
+
+    async def store_async(self, chunks: AsyncIterator[bytes]) -> SeekableBody:
+        """Like ``store``, but a worker thread writes the file."""
+        extents = []
+        buffer = bytearray()  # an extent per small chunk would need more memory than its data
+        async for chunk in chunks:
+            buffer += as_bytes(chunk)
+            while len(buffer) >= CLIENT_BLOCK_BYTES:
+                extents.append(await to_thread(self._append, bytes(buffer[:CLIENT_BLOCK_BYTES])))
+                del buffer[:CLIENT_BLOCK_BYTES]
+        if buffer:
+            extents.append(await to_thread(self._append, bytes(buffer)))
         return _CopiedBody(self, extents)
 
     def _append(self, block: bytes) -> _Extent:
@@ -63,6 +77,32 @@ class Spool:
     def __del__(self) -> None:
         with suppress(OSError):  # on a full disk, it tries again to flush data that nobody needs
             self._file.close()
+
+
+class StreamCopies:
+    """The copies of sources that can be read only once. Reading one again would silently yield too little."""
+
+    def __init__(self) -> None:
+        # By the source's ID, which stays unique while the source is referenced here. None: not read to its end.
+        self._copies: dict[int, tuple[object, SeekableBody | None]] = {}
+
+    def find(self, source: object) -> SeekableBody | None:
+        """Return the copy, or None if the source is unread. Raises ValueError if it was read in part."""
+        if id(source) not in self._copies:
+            return None
+        _, copy = self._copies[id(source)]
+        if copy is None:
+            raise ValueError("a part of this stream has already been read, so the file would be incomplete")
+        return copy
+
+    def start(self, source: object) -> None:
+        self._copies[id(source)] = (source, None)
+
+    def finish(self, source: object, copy: SeekableBody) -> None:
+        self._copies[id(source)] = (source, copy)
+
+    def forget(self, source: object) -> None:
+        del self._copies[id(source)]
 
 
 class _CopiedBody(SeekableBody):

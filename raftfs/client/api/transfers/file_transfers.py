@@ -102,6 +102,8 @@ class FileTransferMixin(StoreCalls):
         may_replace: MayReplace | None = None,
     ) -> int:
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
+        from raftfs.client.async_files import is_async_target  # kept out of a client's start-up
+
         download = await open_download(self._transport, name, query, timeout)
         tally.set_total_if_unknown(download.stop)
         try:
@@ -109,6 +111,8 @@ class FileTransferMixin(StoreCalls):
                 await transfer.save_download_to_path(
                     download, local, tally.progress_callback_for_file(name), changed_ns, may_replace
                 )
+            elif is_async_target(local):
+                await transfer.save_download_to_async_file(download, local, tally.progress_callback_for_file(name))
             else:
                 await transfer.save_download_to_file(
                     download, local, tally.progress_callback_for_file(name), run_callers_code
