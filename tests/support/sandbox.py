@@ -73,10 +73,15 @@ def enter_mount_namespace(visible: Path) -> None:
     _mount("none", Path("/"), flags=_MS_REC | _MS_PRIVATE)
     _detach_mounts_of_other_tests(needed)
     ancestors = {ancestor for path in needed for ancestor in path.parents}
-    for ancestor in sorted(ancestors):  # from the top down
-        status = ancestor.stat()
-        if status.st_uid != SERVICE_USER and not status.st_mode & stat.S_IXOTH:
-            _replace_directory(ancestor, [path for path in needed if ancestor in path.parents])
+    for directory in sorted(ancestors | {CHECKOUT}):  # from the top down
+        status = directory.stat()
+        if status.st_uid == SERVICE_USER or status.st_mode & stat.S_IXOTH:
+            continue
+        if directory == CHECKOUT:
+            names = set(os.listdir(directory))
+        else:
+            names = {path.relative_to(directory).parts[0] for path in needed if directory in path.parents}
+        _replace_directory(directory, names)
     os.chdir(Path.cwd() if Path.cwd().is_relative_to(visible) else CHECKOUT)
 
 
@@ -90,13 +95,21 @@ def _detach_mounts_of_other_tests(needed: Collection[Path]) -> None:
             ctypes.CDLL(None).umount2(bytes(point), _MNT_DETACH)  # fails if its test has removed it meanwhile
 
 
-def _replace_directory(directory: Path, kept: Collection[Path]) -> None:
-    """Cover a directory with one that all users may enter, and that has only the children which lead to ``kept``."""
+def _replace_directory(directory: Path, names: Collection[str]) -> None:
+    """Cover a directory with one that all users may enter, and that has only these of its children."""
     covered = os.open(directory, os.O_PATH)
     _mount("tmpfs", directory, "tmpfs", options="mode=0755")
-    for name in {path.relative_to(directory).parts[0] for path in kept}:
-        (directory / name).mkdir()
-        _mount(f"/proc/self/fd/{covered}/{name}", directory / name, flags=_MS_BIND | _MS_REC)
+    for name in names:
+        source = Path(f"/proc/self/fd/{covered}", name)
+        target = directory / name
+        if source.is_symlink():
+            target.symlink_to(source.readlink())
+            continue
+        if source.is_dir():
+            target.mkdir()
+        else:
+            target.touch()
+        _mount(str(source), target, flags=_MS_BIND | _MS_REC)
     os.close(covered)
 
 
