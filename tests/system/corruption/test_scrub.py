@@ -119,8 +119,8 @@ def test_corrupt_log_or_database_of_a_running_node_is_replaced(disk: Disk) -> No
         _flip(disk, segment, 0.1)  # the rest of the segment is zero padding
         _flip(disk, cluster.data_dir(node) / "state.db", 0.6)
         found = _parse_corruptions(_fsck(cluster, OK, "--json"))
-        ((what, source),) = found[node].items()
-        assert what.startswith(str(cluster.data_dir(node) / "state.db"))
+        # fsck does not list what a query has found and repaired before it began.
+        (source,) = re.findall(r"/state\.db\b.*: repaired from (\w+)", cluster.log_tail(node, 1000))
         assert source in (good, other)
         ((what, source),) = found[other].items()
         assert (what.startswith(str(segment)), source) == (True, other)
