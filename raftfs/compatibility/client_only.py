@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from importlib.abc import MetaPathFinder
 from pathlib import Path
 from types import ModuleType
 from typing import Final
@@ -40,7 +39,7 @@ SERVER_LIBRARIES: Final = frozenset(
 _ADVICE: Final = "uninstall raftfs-client, and install the package raftfs"
 
 
-class ServerPackageGuard(MetaPathFinder):
+class ServerPackageGuard:
     """Fails the import of a server package that is not installed, or that does not match the other modules.
 
     Both distributions install into one directory, and installers do not notice that. If raftfs-client is installed over

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Final
@@ -167,13 +166,19 @@ def resolve_alias(name: str) -> str | None:
     return None
 
 
-class AliasFinder(MetaPathFinder, Loader):
-    """Imports the current module for an alias, so that both names refer to the same module object."""
+class AliasFinder:
+    """Imports the current module for an alias, so that both names refer to the same module object.
+
+    It is a finder and a loader, without the base classes of ``importlib.abc``, which is slow to import.
+    """
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        return None if resolve_alias(fullname) is None else ModuleSpec(fullname, self)
+        return None if resolve_alias(fullname) is None else ModuleSpec(fullname, self)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create the module."""
 
     def exec_module(self, module: ModuleType) -> None:
         alias = module.__name__

@@ -59,8 +59,7 @@ def test_cat_and_ls_import_no_slow_modules(raftfs: Raftfs, home: Path) -> None:
 
 
 def test_importing_the_package_imports_no_slow_modules() -> None:
-    """The import aliases use ``importlib.abc``, which imports ``inspect`` on Python 3.12 and 3.13, as clients do."""
-    assert slow_imports_of("import raftfs, raftfs.client") == slow_imports_of("import importlib.abc")
+    assert slow_imports_of("import raftfs, raftfs.client") == set()
 
 
 @pytest.mark.parametrize("module", ["raftfs.server.state", "raftfs.testing"])
