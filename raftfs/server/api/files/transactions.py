@@ -9,12 +9,14 @@ import msgspec
 from raftfs import errors
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Request, Response, json_response
-from raftfs.common.paths import normalize
+from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash, split
 from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
+from raftfs.common.revisions import StoreRevision
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
-from raftfs.models import CopyRequest, MoveRequest, PublicRequest, UndeleteRequest
+from raftfs.models import CopyRequest, EntryType, MoveRequest, PublicRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
+from raftfs.models.directory_targets import has_directory_target, resolve_directory_targets
 from raftfs.server.api.cluster.standby import parse_standby_marker_change
 from raftfs.server.api.files.buckets import configure_command
 from raftfs.server.api.files.object_lock import object_lock_configuration_command
@@ -42,14 +44,17 @@ from raftfs.server.api.protocol.parameters import (
     REVISION,
     UPLOAD_NAME_SCHEMA,
 )
+from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
+from raftfs.server.service.files.directory_targets import find_type, resolve_undelete_target
 from raftfs.server.service.files.former_bucket_guard import require_source_in_present_bucket
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.undeletion import undo_last_deletion
 from raftfs.server.state import commands
-from raftfs.server.state.commands import AppliedOperation
+from raftfs.server.state.commands import AppliedOperation, Result
+from raftfs.server.state.reads.entries import stat_path
 
 _WRITE_ERRORS: Final = (
     errors.NotFound,
@@ -87,7 +92,7 @@ class TransactionRoutes(RouteGroup):
         raises=_WRITE_ERRORS,
     )
     async def rename(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
+        return entry_response(await self._rename_or_copy(body, write), status=200)
 
     @json_write_endpoint(
         "POST /v1/copy",
@@ -98,7 +103,25 @@ class TransactionRoutes(RouteGroup):
         raises=(*_WRITE_ERRORS, errors.ObjectLockNotEnabled),
     )
     async def copy(self, request: Request, write: WriteOptions, body: CopyRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
+        return entry_response(await self._rename_or_copy(body, write), status=200)
+
+    async def _rename_or_copy(self, body: MoveRequest, write: WriteOptions) -> Result:
+        command = _move_command(body)
+        if not has_trailing_slash(body.target):
+            return await self.service.proposer.write(command, write)
+        kind = shapes.CopyOperation if isinstance(body, CopyRequest) else shapes.RenameOperation
+        request = shapes.TransactionRequest(operations=[kind(**dict(body))])
+        try:
+            _, result = await self._run_transaction(request, write)
+        except errors.RaftfsError as error:
+            error.detail = errors.without_operation_index(error.detail)
+            raise
+        target = command.target
+        if not result.operations[0].is_directory:  # a retry no longer finds the source, so only the result tells
+            target = into_directory(body.target, split(command.source)[1])
+        revision = StoreRevision(result.revision)
+        stat = await self.service.list_thread.call_repeatable(lambda one: one.run_query(stat_path, target, revision))
+        return msgspec.structs.replace(result, stat=stat, operations=[])
 
     @json_write_endpoint(
         "POST /v1/copy-version",
@@ -142,9 +165,16 @@ class TransactionRoutes(RouteGroup):
         raises=(*_WRITE_ERRORS, errors.Pruned),
     )
     async def undelete(self, request: Request, write: WriteOptions, body: UndeleteRequest) -> Response:
-        target = None if body.target is None else normalize(body.target)
-        command = command_from(commands.Undelete, body, path=normalize(body.source), target=target)
         service = self.service
+        source = normalize(body.source)
+        target = None if body.target is None else normalize(body.target)
+        if body.target is not None and has_trailing_slash(body.target):
+            directory = body.target
+            await service.proposer.read_barrier_as_leader(write)
+            target = await service.list_thread.call_repeatable(
+                lambda reader: reader.run_query(resolve_undelete_target, source, body.revision, directory)
+            )
+        command = command_from(commands.Undelete, body, path=source, target=target)
         if body.as_removed or body.revision is not None:
             return entry_response(await service.proposer.write(command, write))
         return entry_response(await undo_last_deletion(command, write, service.proposer, service.list_thread))
@@ -163,17 +193,30 @@ class TransactionRoutes(RouteGroup):
         responses={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
     )
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
-        command, uploads, composed = _parse_transaction(body)
         if body.marker is None:  # the replicators of all releases send revisions of the store
             write = _with_revision_check(request, write)
         if SPARES_SETTINGS in request.headers:
             write = msgspec.structs.replace(write, spares_settings=True)
-        result = await self.service.transactions.run(command, uploads, write, composed)
+        command, result = await self._run_transaction(body, write)
         headers = revision_headers(result)
         if command.operations and (path := getattr(command.operations[-1], "path", None)):
             headers |= bucket_headers(self.service.bucket_cache, path)
         results = [_operation_result_json(one) for one in result.operations]
         return json_response({"revision": result.revision, "results": results}, headers=headers)
+
+    async def _run_transaction(
+        self, body: shapes.TransactionRequest, write: WriteOptions
+    ) -> tuple[commands.Transaction, Result]:
+        command, uploads, composed = _parse_transaction(body)
+        request_hash = None
+        if has_directory_target(body.operations):
+            request_hash = hash_chunk(body.model_dump_json().encode())  # a retry may be resolved differently
+            await self.service.proposer.read_barrier_as_leader(write)
+            command, uploads, composed = _parse_transaction(await resolve_directory_targets(body, self._find_type))
+        return command, await self.service.transactions.run(command, uploads, write, composed, request_hash)
+
+    async def _find_type(self, path: str) -> EntryType | None:
+        return await self.service.list_thread.call_repeatable(lambda reader: reader.run_query(find_type, path))
 
     @json_write_endpoint(
         "POST /v1/compose",
@@ -336,7 +379,7 @@ def _move_command(body: MoveRequest) -> commands.Rename | commands.Copy:
 def _copy_version_command(body: shapes.CopyVersionRequest) -> commands.CopyVersion:
     check_metadata(body.metadata)
     file = commands.CommitFile(
-        normalize(body.target),
+        into_directory(body.target, split(normalize(body.source))[1]),
         size=0,
         content_type=check_content_type(body.content_type),
         metadata=body.metadata,
@@ -368,6 +411,7 @@ def _write_or_append_command(
     size = len(data) if data is not None else body.size or 0
     if isinstance(body, shapes.WriteOperation):
         return _commit_file_command(body, size, data)
+    reject_trailing_slash(body.path)
     return commands.Append(
         normalize(body.path),
         size,
@@ -383,6 +427,7 @@ def _write_or_append_command(
 def _commit_file_command(
     body: shapes.WriteOperation | shapes.ComposeRequest, size: int = 0, data: bytes | None = None
 ) -> commands.CommitFile:
+    reject_trailing_slash(body.path)
     check_metadata(body.metadata)
     return commands.CommitFile(
         normalize(body.path),

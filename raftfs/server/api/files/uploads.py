@@ -19,7 +19,7 @@ from raftfs.common.http import Request, Response, header_names, problem_response
 from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
 from raftfs.common.net.tokens import make_upload_name, part_name
-from raftfs.common.paths import normalize
+from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash
 from raftfs.common.protocol.headers import EXACT_COPY
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import InvalidRequest, TooLarge
@@ -160,7 +160,7 @@ class UploadRoutes(RouteGroup):
         "POST /v1/uploads",
         "Start a resumable upload (tus 1.0).",
         text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
-        "`Upload-Metadata` is used.",
+        "`Upload-Metadata` is used. If `path` ends with a slash, the file goes into that directory, under `filename`.",
         query=(
             ACK,
             PARENTS,
@@ -186,11 +186,7 @@ class UploadRoutes(RouteGroup):
         raw_metadata = request.headers.get("Upload-Metadata", "")
         pairs = _parse_upload_metadata(raw_metadata)
         filename, path = pairs.pop("filename", None), pairs.pop("path", None)
-        path = request.query.get("path") or path or filename
-        if not path:
-            raise InvalidRequest(
-                "the upload has no destination: set path or filename in Upload-Metadata, or path in the query"
-            )
+        path = _upload_destination(request.query.get("path") or path, filename)
         content_type = check_content_type(pairs.pop("filetype", None) or None)
         metadata = pairs | parse_metadata(request.headers)
         check_metadata(metadata)
@@ -430,6 +426,18 @@ def _parse_byte_count(request: Request, name: str) -> int:
     if not is_digits(text, limits.HEADER_DIGITS_MAX):
         raise InvalidRequest(f"{name}: {text!r} is not a number of bytes" if text else f"header {name} is missing")
     return int(text)
+
+
+def _upload_destination(path: str | None, filename: str | None) -> str:
+    destination = path or filename
+    if not destination:
+        raise InvalidRequest(
+            "the upload has no destination: set path or filename in Upload-Metadata, or path in the query"
+        )
+    if path and filename and has_trailing_slash(path) and not has_trailing_slash(filename):
+        return into_directory(path, filename)
+    reject_trailing_slash(destination)
+    return destination
 
 
 def _parse_upload_metadata(text: str) -> dict[str, str]:

@@ -16,7 +16,7 @@ from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
-from raftfs.common.paths import normalize
+from raftfs.common.paths import normalize, reject_trailing_slash
 from raftfs.common.protocol.headers import VERSION_ID
 from raftfs.errors import InvalidRequest
 from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
@@ -137,6 +137,7 @@ class WriteRoutes(RouteGroup):
         ),
     )
     def put_file(self, request: Request) -> PreparedWrite:
+        reject_trailing_slash(request.path)
         upload, offset = parse_upload_options(request.query)
         more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
@@ -262,6 +263,7 @@ class WriteRoutes(RouteGroup):
         return run
 
     def _prepare_append(self, request: Request) -> PreparedWrite:
+        reject_trailing_slash(request.path)
         parents = request.query.get("parents")
         upload, start = parse_upload_options(request.query)
         must_exist, if_match = _parse_if_match_only(request)

@@ -45,19 +45,25 @@ class TransactionRunner:
         uploads: Mapping[int, str],
         write: WriteOptions,
         composed: Mapping[int, Sequence[ComposePart]] | None = None,
+        request_hash: bytes | None = None,
     ) -> Result:
         """Execute a transaction with normalized paths, on the leader. Both mappings are keyed by operation index.
 
         ``uploads``: the name of the staged upload for each CommitFile or Append that has a size but no content.
-        ``composed``: the parts, as of before the transaction, for each CommitFile with neither. Raises the error of the
-        first rejected operation, PreconditionFailed for a condition (named in the detail), TooLarge, UploadNotFound,
-        and the errors of other writes.
+        ``composed``: the parts, as of before the transaction, for each CommitFile with neither.
+        ``request_hash``: identifies the request under its idempotency key, if a retry may have another command.
+
+        Raises the error of the first rejected operation, PreconditionFailed for a condition (named in the detail),
+        TooLarge, UploadNotFound, and the errors of other writes.
         """
         self._proposer.require_write_can_be_acked(write)
-        request: tuple[object, ...] = (omit_unused_fields(command), sorted(uploads.items()))
-        if composed:
-            request = (*request, sorted(composed.items()))
-        request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic")) if write.key else b""
+        if not write.key:
+            request_hash = b""
+        elif request_hash is None:
+            request: tuple[object, ...] = (omit_unused_fields(command), sorted(uploads.items()))
+            if composed:
+                request = (*request, sorted(composed.items()))
+            request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic"))
         command = transaction_for_active_format(command, self._reader)
         if uploads:
             await self._proposer.read_barrier_as_leader(write)

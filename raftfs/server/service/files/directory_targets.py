@@ -1,0 +1,44 @@
+"""Looks up the sources of writes whose target ends with a slash; see ``raftfs.models.directory_targets``."""
+
+from __future__ import annotations
+
+import sqlite3
+from itertools import islice
+
+from raftfs import limits
+from raftfs.common import paths
+from raftfs.errors import Pruned
+from raftfs.models import EntryType
+from raftfs.server.state.queries.path_history import name_bindings
+from raftfs.server.state.storage.schema import INTEGER_MAX
+from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.revision_spans import effective_read_revision
+
+
+def find_type(db: sqlite3.Connection, path: str) -> EntryType | None:
+    found = namespace.find(db, path)
+    if found is None:
+        return None
+    return "directory" if found.is_directory else "file"
+
+
+def resolve_undelete_target(db: sqlite3.Connection, source: str, revision: int | None, target: str) -> str:
+    """Return the normalized path to which ``Undelete`` restores the normalized ``source``."""
+    if _restores_directory(db, source, revision):
+        return paths.normalize(target)
+    return paths.into_directory(target, paths.split(source)[1])
+
+
+def _restores_directory(db: sqlite3.Connection, path: str, revision: int | None) -> bool:
+    if revision is None:
+        bindings = islice(name_bindings(db, path), limits.UNDELETE_ROWS_MAX)
+        revision = next((one.until - 1 for one in bindings if one is not None and one.until != INTEGER_MAX), None)
+        if revision is None:
+            return False
+    else:
+        revision = effective_read_revision(db, revision)
+    try:
+        found = namespace.find(db, path, revision)
+    except Pruned:  # only a file has versions that outlast its history
+        return False
+    return found is not None and found.is_directory
