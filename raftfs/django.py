@@ -67,7 +67,7 @@ class Storage(storage.Storage):
 
     def _save(self, name: str, content: Any) -> str:
         content_type, compression = mimetypes.guess_type(name)
-        path = self._store_path(name)
+        path = self._path_to_write(name)
         options: dict[str, Any] = {"if_absent": not self.allow_overwrite, "parents": True}
         options["content_type"] = None if compression else content_type
         with self._resendable(content) as source:  # Django's static file storages call this method directly
@@ -150,6 +150,12 @@ class Storage(storage.Storage):
             raise SuspiciousFileOperation(f"{name!r} is outside the storage's location {self.location}")
         return path
 
+    def _path_to_write(self, name: str) -> str:
+        path = self._store_path(name)
+        if str(name).replace("\\", "/").endswith(("/", "/.")):
+            raise IsADirectory(f"{name} names a directory: add the name of the file", outcome="not_applied")
+        return path
+
 
 _OWN_SAVE: Final = Storage._save
 
@@ -190,8 +196,13 @@ class _StoredFile(File):
         self._open_stream()
 
     def _open_stream(self) -> None:
-        options = {} if "r" in self.mode else {"parents": True}
-        self.file = self._owner.client.open(self._owner._store_path(self.name), self.mode, **options)  # type: ignore[call-overload]
+        if "r" in self.mode:
+            path = self._owner._store_path(self.name)
+            options = {}
+        else:
+            path = self._owner._path_to_write(self.name)
+            options = {"parents": True}
+        self.file = self._owner.client.open(path, self.mode, **options)  # type: ignore[call-overload]
 
     def open(self, mode: str | None = None) -> Self:
         if not self.closed and mode in (None, self.mode):

@@ -95,6 +95,16 @@ def test_simultaneous_uploads_of_one_name_are_all_kept() -> None:
     assert (names.count("portrait.jpg"), max(map(len, names))) == (1, 14)
 
 
+@pytest.mark.parametrize("name", ["day/", "day/."])
+def test_name_of_a_directory_never_becomes_a_file(name: str) -> None:
+    storage = Storage("/d", allow_overwrite=True)
+    with pytest.raises(SuspiciousFileOperation):
+        storage.save(name, ContentFile(b"x"))
+    with pytest.raises(IsADirectoryError):
+        storage.open(name, "wb")
+    assert not storage.exists("day")
+
+
 def test_streams_are_saved_and_overwriting_is_optional() -> None:
     class Stream:
         read = io.BytesIO(b"streamed").read

@@ -46,6 +46,7 @@ def edit(path: Annotated[str, store_paths.path_argument(help="A file. If it does
     The file is saved only if no other client has changed it in the meantime. If saving fails, your edits are kept in a
     local file, which the error message names.
     """
+    paths.reject_trailing_slash(path)
     name = paths.normalize(path)
     copy = safe_local_path(_create_edit_directory(), paths.split(name)[1] or "root")
     try:

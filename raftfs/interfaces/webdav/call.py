@@ -55,8 +55,8 @@ class DavRequest:
         return found == "T"
 
     @property
-    def destination(self) -> str:
-        """The store path in the Destination header. Raises DavError and InvalidPath."""
+    def destination(self) -> tuple[str, bool]:
+        """The store path in the Destination header, and whether it ends with a slash. Raises DavError, InvalidPath."""
         text = self.header("Destination").strip()
         if not text:
             raise DavError(400, "the Destination header is missing")
@@ -66,7 +66,7 @@ class DavRequest:
                 502,
                 f"cannot copy or move to another server ({url[1]}); download the files and upload them there instead",
             )
-        return parse_url_path(text)[0]
+        return parse_url_path(text)
 
     async def read_xml_body(self) -> Element | None:
         """Return the root element of the body, or None if the body is empty. Raises DavError and TooLarge."""

@@ -34,6 +34,8 @@ async def lock(call: DavRequest) -> Response:
     if (earlier := locks.find_conflict(requested)) is not None:
         raise locked_error("no-conflicting-lock", [earlier.root])
     if entry is None:
+        if call.has_trailing_slash:
+            raise DavError(409, f"the directory {call.path} does not exist: create it with MKCOL before locking it")
         locks.authorize_write(call.path, name=True)
     try:
         taken = await call.locker.acquire(requested, ttl_s)

@@ -197,8 +197,12 @@ async def delete(call: DavRequest) -> Response:
 async def handle_copy_or_move(call: DavRequest) -> Response:
     """Copy or move a file or directory on the server side, without transferring its data."""
     moves = call.method == "MOVE"
-    target, (found, locks) = call.destination, await call.fetch_entry_and_locks()
+    target, names_directory = call.destination
+    found, locks = await call.fetch_entry_and_locks()
     source = call.entry_or_404(found)
+    goes_into_directory = names_directory and source.type == "file"
+    if goes_into_directory:
+        target = paths.normalize(paths.join(target, source.name))
     is_shallow = source.type == "directory" and call.depth("infinity", *(() if moves else ("0",))) == "0"
     existing = await view.stat_or_none(call.store, target)
     await call.check_preconditions(source, locks)
@@ -211,6 +215,8 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
     if moves:
         claim = locks.authorize_write(call.path, name=True, below=True) or claim
     changes = _start_transaction(call)
+    if names_directory:
+        changes.require(call.path, type=source.type)
     if existing is not None and (is_shallow or existing.type != source.type):
         changes.remove(target, recursive=True)
     if is_shallow:
@@ -237,7 +243,8 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
         raise rejection from None
     if moves:
         await call.locker.try_release(locks.locks_at_or_below(call.path))
-    return Response(status=201 if existing is None else 204)
+    is_destination_new = existing is None and not goes_into_directory  # the status refers to the Destination's URL
+    return Response(status=201 if is_destination_new else 204)
 
 
 @_retry_on_conflict

@@ -178,3 +178,16 @@ def test_get_returns_the_current_contents_of_a_patched_file(drive: DavClient, fo
     found = drive("GET", path, If_None_Match=before)
     assert (found.status, found.body) == (200, data[:50_000] + b"new" + data[50_003:])
     assert drive("GET", path, Range="bytes=50001-50003").body == b"ew" + data[50_003:50_004]
+
+
+def test_url_with_a_trailing_slash_never_becomes_a_file(drive: DavClient, folder: str, cluster: DavCluster) -> None:
+    fs = cluster.fs
+    for path in ("a", "b", "day/old"):
+        fs.write(f"{folder}/{path}", b"x", parents=True)
+    assert drive("COPY", f"{folder}/a", Destination=f"{folder}/day/").status == 204
+    assert drive("MOVE", f"{folder}/b", Destination=f"{folder}/day/", Overwrite="F").status == 204
+    assert [entry.name for entry in fs.list(f"{folder}/day")] == ["a", "b", "old"]
+    assert drive("MOVE", f"{folder}/a", Destination=f"{folder}/new/").status == 409
+    lockinfo = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
+    assert drive("LOCK", f"{folder}/new/", lockinfo).status == 409
+    assert not fs.exists(f"{folder}/new")
