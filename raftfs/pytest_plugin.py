@@ -5,8 +5,9 @@ pytest loads this module wherever raftfs is installed, so it imports nothing els
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +26,36 @@ _POLL_S = 0.02
 _fingerprints_when_empty: dict[LocalCluster, _Fingerprint | None] = {}
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, Any, None]:
+    """Isolate a test from before its first fixture until after its last one, since those often delete files."""
+    if _uses_cluster_fixtures(item):
+        _enforce_isolation()
+    yield
+    if (isolation := sys.modules.get("raftfs.client.isolation")) is not None:
+        isolation.ISOLATION.is_enforced = False
+
+
+def _uses_cluster_fixtures(item: pytest.Item) -> bool:
+    """The names alone do not tell, because a project may have replaced the fixtures with its own."""
+    definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
+    for name in ("raftfs_cluster", "raftfs_client", "raftfs_store"):
+        for definition in reversed(definitions.get(name, ())):
+            if definition.func.__module__ == __name__:
+                return True
+            if name not in definition.argnames:  # it does not extend the fixture that it overrides
+                break
+    return False
+
+
+def _enforce_isolation(cluster: LocalCluster | None = None) -> None:
+    from raftfs.client.isolation import ISOLATION
+
+    ISOLATION.is_enforced = True
+    if cluster is not None:
+        ISOLATION.test_urls = frozenset((cluster.url, *cluster.node_urls.values()))
+
+
 @pytest.fixture(scope="session")
 def raftfs_cluster_options() -> dict[str, Any]:
     """The arguments for the ``LocalCluster`` of ``raftfs_cluster``. Override this fixture in your conftest.py; a
@@ -39,7 +70,8 @@ def raftfs_cluster(
     """A ``raftfs.LocalCluster`` that all tests of the session share. Each worker of pytest-xdist has its own.
 
     From its start until the end of the session, ``raftfs.connect()``, ``raftfs:///`` and the ``raftfs`` command use
-    this cluster. Your own endpoints, credentials, saved connections and sessions are hidden."""
+    this cluster. Your own endpoints, credentials, saved connections and sessions are hidden. During a test that uses
+    it, a client that has already read them raises ConfigError."""
     from raftfs import LocalCluster
     from raftfs.client import environment
 
@@ -50,6 +82,7 @@ def raftfs_cluster(
         with LocalCluster(**raftfs_cluster_options) as cluster:
             for name, value in cluster.environment.items():
                 patch.setenv(name, value)
+            _enforce_isolation(cluster)
             if raftfs_cluster_options.get("dir") is None:  # otherwise it may have data already
                 _record_as_empty(cluster, raftfs_cluster_options)
             yield cluster
@@ -102,6 +135,7 @@ def _point_environment_at(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
             monkeypatch.delenv(name, raising=False)
     for name, value in cluster.environment.items():
         monkeypatch.setenv(name, value)
+    _enforce_isolation(cluster)
 
 
 def _reset_if_changed(cluster: LocalCluster, options: dict[str, Any]) -> None:

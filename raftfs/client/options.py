@@ -22,6 +22,7 @@ from raftfs.client.environment import (
     KEY_VARIABLE,
     TOKEN_VARIABLE,
 )
+from raftfs.client.isolation import ImplicitEndpoints, mark_as_implicit
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import absolute_token_reference, read_jwt, read_token
 from raftfs.common.redaction import RedactedDict, Secret, redact
@@ -135,6 +136,7 @@ class Configured(EarlierNames):
     def _from_options(cls, options: Options) -> Self:
         """Return a client with this configuration."""
         arguments = RedactedDict(asdict(options))
+        arguments["endpoints"] = options.endpoints  # ``asdict`` drops the state of ``ImplicitEndpoints``
         if options.connection is not None:  # neither the environment nor the connections file may add to it
             arguments["connection"] = Connection(options.connection, arguments.pop("endpoints"))
         return cls(**arguments)
@@ -158,7 +160,7 @@ def _choose_defaults(endpoints: str | Iterable[str] | None, connection: str | Co
     if isinstance(connection, Connection):
         return connection
     if (saved := connections.select(endpoints, connection)) is not None:
-        return saved
+        return mark_connection_as_implicit(saved)
     return Connection(
         "",
         resolve_endpoints(endpoints),
@@ -168,6 +170,11 @@ def _choose_defaults(endpoints: str | Iterable[str] | None, connection: str | Co
         token=os.environ.get(TOKEN_VARIABLE) or None,
         jwt=os.environ.get(JWT_VARIABLE) or None,
     )
+
+
+def mark_connection_as_implicit(saved: Connection) -> Connection:
+    """Prepare a connection that was just read from the connections file for use by a client. Raises ConfigError."""
+    return saved._replace(endpoints=mark_as_implicit(resolve_endpoints(saved.endpoints)))
 
 
 def create_client_ignoring_env(kind: type[C], options: Options) -> C:
@@ -181,7 +188,9 @@ def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
     """Return the normalized endpoint URLs. The default is RAFTFS_ENDPOINTS (comma-separated), or else a local server.
     Raises ConfigError for anything but the ``http://`` or ``https://`` URL of a server."""
     if endpoints is None:
-        endpoints = os.environ.get(ENDPOINTS_VARIABLE) or ENDPOINT_DEFAULT
+        return mark_as_implicit(resolve_endpoints(os.environ.get(ENDPOINTS_VARIABLE) or ENDPOINT_DEFAULT))
+    if isinstance(endpoints, ImplicitEndpoints):
+        return endpoints
     if isinstance(endpoints, str):
         endpoints = [part for part in endpoints.split(",") if part.strip()]
     given: object = endpoints

@@ -99,7 +99,8 @@ class ClientRuntime:
     _calls: CallGroup | None = None  # only in a shared backend, which outlives them
 
     def start(self, options: Options, *, is_shared: bool) -> None:
-        key = (options, type(options.deadline_s))  # the default deadline differs from an equal number
+        # The default deadline differs from an equal number, and implicit endpoints from equal explicit ones.
+        key = (options, type(options.deadline_s), getattr(options.endpoints, "is_test_cluster", None))
         if is_shared:
             self._backend = _shared.get(key)
         if self._backend is None or not self._backend.join(self):

@@ -50,6 +50,7 @@ from raftfs.client.http.routing.stall_watch import StallWatch
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.stamps import record_stamps
+from raftfs.client.isolation import require_not_blocked
 from raftfs.client.options import DefaultDeadline, check_duration
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
@@ -174,6 +175,7 @@ class Transport:
 
     async def send_once(self, member_url: str, request: Request, consume: Consumer[T]) -> T:
         """Send a read to one member over HTTP, without affecting the route of other requests. Raises AttemptFailure."""
+        require_not_blocked(self.options.endpoints, is_write=False)
         credentials = self.credentials.current()
         request = _limit_to_public_paths(request, credentials)
         deadline = self._start_deadline(request, asyncio.get_running_loop().time())
@@ -186,6 +188,8 @@ class Transport:
         return await Transport(self.channel, Credentials())._send(request, read_response, waiting)
 
     async def _send(self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
+        if not (waiting or request).is_renewal:  # a lease that the program holds must outlast a test
+            require_not_blocked(self.options.endpoints, is_write=request.mutation)
         credentials = self.credentials.current()
         request = _limit_to_public_paths(request, credentials)
         loop = asyncio.get_running_loop()
