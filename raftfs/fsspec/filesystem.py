@@ -38,6 +38,7 @@ from raftfs.client.connections import Connection
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
+from raftfs.client.isolation import ImplicitEndpoints
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
 from raftfs.client.threads import run_in_thread
@@ -157,8 +158,10 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
         found = self.client.options
         known = RedactedDict({name: getattr(found, name) for name in ("ca", "cert", "key", "token", "jwt")})
-        if found.connection is not None:  # the other process may lack the connection
-            known |= {"endpoints": None, "connection": Connection(found.connection, found.endpoints)}
+        # The other process may lack the connection. Implicit endpoints must not share a cached instance with equal
+        # explicit ones.
+        if found.connection is not None or isinstance(found.endpoints, ImplicitEndpoints):
+            known |= {"endpoints": None, "connection": Connection(found.connection or "", found.endpoints)}
         elif self.host is None:
             known["endpoints"] = found.endpoints
         else:  # the other process may have a connection with the name of the host
@@ -302,7 +305,13 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(one) for one in path]
-        return paths.ROOT + _strip_scheme_and_host(path).strip("/")
+        stripped = paths.ROOT + _strip_scheme_and_host(path).strip("/")
+        return urls.DirectoryPath(stripped) if urls.names_directory(path) else stripped
+
+    def _strip_target(self, path: Any) -> str:
+        """Like ``_strip_protocol``, but keep a trailing slash, so that the client never creates a file there."""
+        stripped: str = self._strip_protocol(path)
+        return paths.join(stripped, "") if urls.names_directory(path) else stripped
 
     @staticmethod
     def _get_kwargs_from_urls(path: str) -> dict[str, str]:
@@ -561,7 +570,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **options: Any
     ) -> None:
         selected = call_options.select_for_write(mode, options, call_options.WRITE)
-        await self._apply_or_add_to_transaction("write", self._strip_protocol(path), value, **selected)
+        await self._apply_or_add_to_transaction("write", self._strip_target(path), value, **selected)
 
     async def _put(
         self,
@@ -600,7 +609,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return
         if not self._intrans:
             selected["progress"] = _adapt_progress_callback(callback)
-        await self._apply_or_add_to_transaction("put", lpath, self._strip_protocol(rpath), **selected)
+        await self._apply_or_add_to_transaction("put", lpath, self._strip_target(rpath), **selected)
 
     async def _mkdir(
         self, path: str, create_parents: bool = True, *, exist_ok: bool = False, mode: int = 0o777, **options: Any
@@ -681,7 +690,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _cp_file(self, path1: str, path2: str, **options: Any) -> None:
         selected = call_options.select(options, call_options.COPY)
         source = self._strip_protocol(path1)
-        target = self._strip_protocol(path2)
+        target = self._strip_target(path2)
         if not await self._isdir(source):
             await self._replace("copy", source, target, **selected)
         elif "if_match" in selected:
@@ -715,14 +724,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _mv_file(self, path1: str, path2: str, **options: Any) -> None:
         """fsspec's version copies and removes, which deletes a file that is moved to its own path."""
         selected = call_options.select(options, call_options.MOVE)
-        await self._replace("rename", self._strip_protocol(path1), self._strip_protocol(path2), **selected)
+        await self._replace("rename", self._strip_protocol(path1), self._strip_target(path2), **selected)
 
     async def _rename(self, path1: str, path2: str, **options: Any) -> None:
         source = self._strip_protocol(path1)
         target = self._strip_protocol(path2)
         if source == target:
             return
-        if path2.endswith("/") or await self._will_be_directory(target):
+        if urls.names_directory(path2) or await self._will_be_directory(target):
             target = paths.join(target, paths.split(source)[1])
         await self._replace("rename", source, target, **options)
 
@@ -780,6 +789,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if parsed.kind == "r":
             file = super().open(path, "rb", block_size, cache_options, compression, **options)
         else:
+            paths.reject_trailing_slash(self._strip_target(path))
             binary_mode = parsed.kind + ("b+" if parsed.is_read_write else "b")
             file = super().open(path, binary_mode, block_size, cache_options, **options)
             if compression is not None:
@@ -809,6 +819,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             raise ValueError(
                 f"mode must be one of rb wb xb ab, not {mode!r}: fsspec does not support asynchronous text files"
             )
+        if kind != "r":
+            paths.reject_trailing_slash(self._strip_target(path))
         path = self._strip_protocol(path)
         options |= {"revision": revision, "at": at}
         if kind == "r":
@@ -855,7 +867,8 @@ def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Opti
         named = urls.host_of(stringify_path(one))
         if named and named not in (host, options.connection):
             urls.require_same_cluster(named, options)
-    return kind._strip_protocol(path)
+    stripped = kind._strip_protocol(path)
+    return [str(one) for one in stripped] if isinstance(path, list) else str(stripped)  # no ``DirectoryPath``
 
 
 def _make_local_directory(path: Path, metadata: dict[str, str]) -> None:

@@ -74,6 +74,8 @@ class LiteralPathFileSystem(AsyncFileSystem):
         maxdepth: int | None = None,
         **options: Any,
     ) -> None:
+        if isinstance(path1, str) and trailing_sep(path1) and await self._isfile(path1):
+            path1 = path1.rstrip("/")  # fsspec would take it for a directory's contents, and give it the target's name
         if isinstance(path2, str) and await self._exists_and_looks_like_glob(path1):
             found = await self._expand_literal_path(path1, recursive, maxdepth)
             path1, path2 = found, _destination_paths(path1, found, path2, await self._isdir(path2))

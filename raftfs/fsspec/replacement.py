@@ -54,9 +54,13 @@ async def find_pending(client: AsyncClient, changes: Transaction, path: str) -> 
 async def add(client: AsyncClient, changes: Transaction, call: Call, source: str, target: str, **options: Any) -> None:
     """Add a rename or a copy to a transaction."""
     found = await find_pending(client, changes, source)
+    if found.stored_at is not None and (found.type == "file" or paths.has_trailing_slash(target)):
+        changes.require(found.stored_at, type=found.type)
+    if found.type == "directory":
+        target = paths.normalize(target)
+    else:
+        target = paths.into_directory(target, paths.split(source)[1])
     is_same = source == target  # the store then only checks the conditions
-    if found.type == "file" and found.stored_at is not None:
-        changes.require(found.stored_at, type="file")
     if found.type == "directory" and not is_same and (await find_pending(client, changes, target)).type == "directory":
         changes.rmdir(target)
     getattr(changes, call)(source, target, replace=is_same or found.type == "file", parents=True, **options)

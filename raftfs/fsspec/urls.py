@@ -10,13 +10,26 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from fsspec.utils import stringify_path
+
 from raftfs.client import connections, environment
 from raftfs.client.connections import Connection
-from raftfs.client.options import Options, resolve_endpoints
+from raftfs.client.options import Options, mark_connection_as_implicit, resolve_endpoints
 from raftfs.errors import ConfigError
 
 SCHEME: Final = "raftfs://"
 PORT_DEFAULT: Final = 7400
+
+
+class DirectoryPath(str):
+    """The path of a URL that ends with a slash, without that slash. ``fsspec.open`` strips a URL before it calls the
+    filesystem, which must not create a file at such a path."""
+
+    __slots__ = ()
+
+
+def names_directory(path: object) -> bool:
+    return isinstance(path, DirectoryPath) or stringify_path(path).endswith("/")
 
 
 def host_of(url: str) -> str:
@@ -38,7 +51,7 @@ def select_cluster(host: str, settings: Mapping[str, Any]) -> dict[str, Any]:
             raise ConfigError(f"the URL specifies {host}, and `connection` is {name}: use only one of them")
         return {"connection": given}
     if (saved := _find_connection(host)) is not None:
-        return {"connection": saved}
+        return {"connection": mark_connection_as_implicit(saved)}
     certificates = (
         settings.get("ca"),
         settings.get("cert"),

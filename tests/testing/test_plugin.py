@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import Client, LocalCluster
 from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
 
@@ -62,6 +63,82 @@ def test_store_after_a_kill(raftfs_store):
     assert list(raftfs_store.list("/")) == []
 """
 
+EARLY_CLIENTS = """
+import asyncio
+import copy
+import os
+import pickle
+import subprocess
+import sys
+
+import fsspec
+import pytest
+import raftfs
+from django.core.files.base import ContentFile
+from raftfs.django import Storage
+
+OWN_URL = "{url}"
+with open(os.environ["RAFTFS_CONFIG_DIR"] + "/connections.toml", "w") as file:
+    file.write(f'[connections.prod]\\nendpoints = ["{{OWN_URL}}"]')
+del os.environ["RAFTFS_TOKEN"]
+saved = [raftfs.connect(), raftfs.connect("prod")]
+del os.environ["RAFTFS_CONNECTION"]
+os.environ["RAFTFS_ENDPOINTS"] = OWN_URL
+connected = raftfs.connect()
+for _ in range(50):  # until it has a multiplexed connection to the leader
+    connected.read("/real")
+explicit = pickle.loads(pickle.dumps(raftfs.connect(OWN_URL)))
+explicit_filesystem = fsspec.filesystem("raftfs", endpoints=OWN_URL)
+asynchronous = raftfs.AsyncClient()
+filesystems = [fsspec.filesystem("raftfs"), fsspec.url_to_fs("raftfs://prod/")[0]]
+storage = Storage(allow_overwrite=True)
+
+def rejected():
+    return pytest.raises(raftfs.errors.ConfigError, match="pytest fixtures")
+
+@pytest.fixture(scope="session")
+def raftfs_cluster_options():
+    return {{"nodes": 1}}
+
+@pytest.fixture(scope="session")
+def cleanup_before_the_cluster_starts():
+    with rejected():
+        connected.remove("/real")
+
+def test_early_clients(cleanup_before_the_cluster_starts, raftfs_store):
+    assert explicit.read("/real") == pickle.loads(pickle.dumps(explicit_filesystem)).cat("/real")
+    for client in (*saved, connected):
+        for one in (client, copy.deepcopy(client), pickle.loads(pickle.dumps(client))):
+            with rejected():
+                one.remove("/real")
+            with rejected():
+                one.read("/real")
+    with rejected():
+        asyncio.run(asynchronous.remove("/real"))
+    for filesystem in filesystems:
+        for one in (filesystem, pickle.loads(pickle.dumps(filesystem))):
+            with rejected():
+                one.rm_file("/real")
+    with rejected():
+        storage.save("real", ContentFile(b"test"))
+
+def test_workers(raftfs_store):
+    worker = [sys.executable, "-c", "import pickle, sys; pickle.load(sys.stdin.buffer).write('/real', b'test')"]
+    assert b"pytest fixtures" in subprocess.run(worker, input=pickle.dumps(connected), capture_output=True).stderr
+    subprocess.run(worker, input=pickle.dumps(raftfs.connect()), check=True)
+    assert pickle.loads(pickle.dumps(raftfs.connect())).read("/real") == b"test"
+
+def test_with_only_the_cluster(raftfs_cluster, monkeypatch):
+    with rejected():
+        connected.remove("/real")
+    monkeypatch.setenv("RAFTFS_ENDPOINTS", OWN_URL)  # as by load_dotenv(override=True)
+    with rejected():
+        raftfs.connect().remove("/real")
+
+def test_without_fixtures():
+    assert connected.read("/real") == filesystems[0].cat("/real") == b"data"
+"""
+
 PRINT_IMPORTS = """
 import sys
 before = set(sys.modules)
@@ -85,6 +162,15 @@ def run_suite(tmp_path: Path, source: str) -> str:
 @pytest.mark.cluster
 def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
     assert "7 passed" in run_suite(tmp_path, SUITE)
+
+
+@pytest.mark.cluster
+def test_clients_created_before_the_fixtures_cannot_reach_the_developers_cluster(
+    tmp_path: Path, raftfs_cluster: LocalCluster, raftfs_client: Client
+) -> None:
+    raftfs_client.write("/real", b"data")
+    assert "4 passed" in run_suite(tmp_path, EARLY_CLIENTS.format(url=raftfs_cluster.url))
+    assert raftfs_client.read("/real") == b"data"
 
 
 @pytest.mark.deep
