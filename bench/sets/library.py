@@ -1,14 +1,18 @@
-"""The workloads of the S3 set through the Python library, with default settings and with TLS and tokens."""
+"""The workloads of the S3 set through the Python library, and its start-up, without and with TLS and tokens."""
 
 from __future__ import annotations
 
 import asyncio
+from typing import Final
 
-from bench import servers, workloads
+from bench import servers, startup, workloads
 from bench.run import Run
 from bench.stores import LibraryStore
 from raftfs import AsyncClient
 from raftfs.testing import LocalCluster
+
+_PLAIN: Final = "default settings"
+_SECURE: Final = "with TLS and tokens"
 
 
 def measure(run: Run) -> None:
@@ -17,6 +21,11 @@ def measure(run: Run) -> None:
         LocalCluster(nodes=3, dir=run.directory / "secure", tls=True, auth=True) as secure,
     ):
         asyncio.run(_compare(run, plain, secure))
+    # These clusters are separate, because an S3 gateway would add to the servers' CPU time in the other rows.
+    with LocalCluster(nodes=1, dir=run.directory / "startup-plain", s3=True) as cluster:
+        startup.measure(run, _PLAIN, cluster)
+    with LocalCluster(nodes=1, dir=run.directory / "startup-secure", s3=True, tls=True, auth=True) as cluster:
+        startup.measure(run, _SECURE, cluster)
 
 
 async def _compare(run: Run, plain: LocalCluster, secure: LocalCluster) -> None:
@@ -25,7 +34,7 @@ async def _compare(run: Run, plain: LocalCluster, secure: LocalCluster) -> None:
         AsyncClient(secure.url, ca=secure.ca, token=f"@{secure.token}") as secure_client,
     ):
         stores = {
-            "default settings": LibraryStore(plain_client, servers.pids_of(plain)),
-            "with TLS and tokens": LibraryStore(secure_client, servers.pids_of(secure)),
+            _PLAIN: LibraryStore(plain_client, servers.pids_of(plain)),
+            _SECURE: LibraryStore(secure_client, servers.pids_of(secure)),
         }
         await workloads.compare(run, stores, workloads.all_workloads(run.options))
