@@ -23,6 +23,7 @@ from raftfs.server.api.openapi import document
 CONSTRUCTORS = {"Node": "Node(config: NodeConfig)", "NodeConfig": "NodeConfig(**keys)"}
 """Shown instead of constructor signatures that only the type checker understands."""
 SIGNATURE_COLUMNS_MAX = 100
+_LAZY_PACKAGE_PATH = re.compile(r"\b(api|models|synchronization)\.([a-z_]+\.)*")  # as in ``models.LeaseEntry``
 
 
 def render_errors() -> str:
@@ -132,7 +133,7 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
                 words = _docstring_text(following)
                 if isinstance(node, ast.AnnAssign | ast.Assign) and (words or (block is body and _is_field(node))):
                     target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
-                    kind = ast.unparse(node.annotation) if isinstance(node, ast.AnnAssign) else ""
+                    kind = _format_type(ast.unparse(node.annotation)) if isinstance(node, ast.AnnAssign) else ""
                     yield ast.unparse(target).removeprefix("self."), kind, words
         for name, value in vars(base).items():
             if isinstance(value, property) and not name.startswith("_") and value.__doc__:
@@ -207,7 +208,7 @@ def _format_parameter(parameter: inspect.Parameter) -> str:
 def _format_type(kind: Any) -> str:
     """Format a type as in source code, identically on every Python version."""
     if isinstance(kind, str):
-        return kind
+        return _LAZY_PACKAGE_PATH.sub("", kind)
     if isinstance(kind, list):
         return f"[{', '.join(map(_format_type, kind))}]"
     if kind in (None, NoneType, ...):
