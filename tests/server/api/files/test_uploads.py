@@ -179,7 +179,7 @@ INVALID_CREATIONS: list[tuple[str, dict[str, str], int]] = [
     ("", {"If_None_Match": "*"}, 412),
     ("?path=/nowhere/f", {}, 404),
     ("?path=/there/f", {}, 409),
-    ("?path=/", {}, 409),
+    ("?path=/", {"Upload_Metadata": ""}, 409),
 ]
 
 
