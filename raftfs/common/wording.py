@@ -5,6 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+NO_MAJORITY: Final = "a majority of the members is unreachable, or is still electing a leader"
+"""Starts the error of a read or write that has found no leader. A server cannot tell the two causes apart."""
+
 _TYPE_DESCRIPTIONS: Final = {
     "int": "an integer",
     "float": "a number",

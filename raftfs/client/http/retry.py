@@ -138,7 +138,7 @@ class RetryState:
         if failure.attempt.retryable and self._chunk_error is not None and not self._is_mutation:
             return self._chunk_error
         if failure.attempt.retryable and not failure.has_server_reason and self._server_reason not in error.detail:
-            error.detail += f"; an earlier attempt failed with: {self._server_reason}"
+            error.detail = f"{self._server_reason}; the last attempt failed with: {error.detail}"
         if not self._is_mutation:
             return error
         if decide_retry(failure.attempt, maybe_applied=self.maybe_applied, repeatable=False) is RetryDecision.UNKNOWN:

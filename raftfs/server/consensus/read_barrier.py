@@ -10,6 +10,7 @@ from contextvars import ContextVar, Token
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.wording import NO_MAJORITY
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderTracker
@@ -140,7 +141,7 @@ class ReadBarrier:
 
 def _no_quorum_error() -> Unavailable:
     return Unavailable(
-        "no leader with a quorum can be reached; use consistency=stale to read this node's local state, which may be "
+        f"{NO_MAJORITY}, so there is no quorum; use consistency=stale to read this node's local state, which may be "
         "out of date",
         retry_after_s=1.0,
     )

@@ -17,6 +17,7 @@ from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_t
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
 from raftfs.common.protocol.routes import ROUTES, Delivery
 from raftfs.common.redaction import redact
+from raftfs.common.wording import NO_MAJORITY
 from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import RequestHead, Upstream, buffer_response, end_to_end_headers, forward_headers
@@ -38,7 +39,7 @@ class Forwarder:
         if request.query_contains("forward=never") and not (local is not None and local.is_leader()):
             leader = self.directory.known_leader() or await self.directory.find_leader()
             if leader is None:
-                raise errors.Unavailable("no leader is known at the moment", outcome="not_applied")
+                raise errors.Unavailable(NO_MAJORITY, outcome="not_applied")
             return _redirect_to_node(request, leader)
         data = await request.body.try_buffer_whole_body()
         if request.route != "files":  # file contents are no credentials, and too large to copy

@@ -29,6 +29,7 @@ from raftfs.common.outgoing.retry_rule import (
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS, NodeResponse
 from raftfs.common.protocol.multiplexing_protocol import FramedResponse
 from raftfs.common.protocol.routes import ROUTES
+from raftfs.common.wording import NO_MAJORITY
 from raftfs.server.frontend.error_details import error_detail, retry_after_s
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.resumable_put import ResumablePut
@@ -92,6 +93,7 @@ class ForwardedWrite:
         self._maybe_applied = False  # by an earlier attempt
         self._was_connected = False  # in the last attempt
         self._failure_reason = "no leader is known"  # of the last attempt
+        self._lacks_leader = False  # the last search or attempt has found no node that leads
         self._leader_detail = ""  # a leader's last reason for being unavailable
         self._last_leader: str | None = None  # the leader that was tried last
         self._tried: set[str] = set()  # leaders tried since the last backoff
@@ -127,6 +129,8 @@ class ForwardedWrite:
                 leader = self._directory.known_leader() if self._pending is None else self._pending.node
                 if leader is None or leader in self._tried:
                     leader = await self._directory.find_leader(self._last_leader)
+                if leader is None:
+                    self._lacks_leader = True
                 response = None if leader is None or leader in self._tried else await self._try_write_on_leader(leader)
             if response is not None:
                 return response
@@ -172,11 +176,13 @@ class ForwardedWrite:
         reason = self._failure_reason
         if self._leader_detail not in reason:
             reason += f"; an earlier attempt failed with: {self._leader_detail}"
+        if self._lacks_leader:
+            reason = f"{NO_MAJORITY} ({reason})"
         if self._maybe_applied:
             return errors.UnknownOutcome(f"the write may or may not have been applied: {reason}")
         # A write whose body cannot be resent fails before its deadline, and a new leader may be elected soon.
         wait_s = 1.0 if self._can_resend_body else limits.FAILOVER_S
-        if reason != self._leader_detail:
+        if not self._lacks_leader and reason != self._leader_detail:
             reason = f"no leader accepted the write: {reason}"
         return errors.Unavailable(reason, outcome="not_applied", retry_after_s=wait_s)
 
@@ -196,6 +202,7 @@ class ForwardedWrite:
     def _raise_unless_retryable(self, error: errors.RaftfsError) -> None:
         """Raise the final error, unless the write should be retried after ``error``, which arose on this server."""
         attempt = self._classify_response(error.status, error.code, error.outcome or "not_applied")
+        self._lacks_leader = isinstance(error, errors.NotLeader)
         expired = False
         if error.code == errors.Unavailable.code:
             self._leader_detail, expired = error.detail, self._is_too_late_to_retry(error.retry_after_s or 0.0)
@@ -216,6 +223,7 @@ class ForwardedWrite:
     async def _try_write_on_leader(self, leader: str) -> Response | None:
         """Send the write to ``leader`` once. Return the response for the client, or None to retry."""
         self._last_leader = leader
+        self._lacks_leader = False
         if self._data is None and self._resumable is None and ResumablePut.supports(self._request):
             self._resumable = ResumablePut(self._upstream, self._request, requires_auth=self._requires_auth)
         expired = False
@@ -226,6 +234,7 @@ class ForwardedWrite:
         except _NoResponseError as error:
             attempt, reason, expired = self._classify_missing_response(), str(error), error.expired
         except CONNECT_ERRORS as error:
+            self._lacks_leader = True
             self._directory.note_failure(leader)
             attempt, reason = classify_no_response(connected=False, sent=False), f"{leader} cannot be reached: {error}"
         except ATTEMPT_ERRORS as error:
@@ -278,6 +287,7 @@ class ForwardedWrite:
             self._directory.forget_leader(leader)
             if (hint := response.headers.get(header_names.LEADER)) is not None and hint.rstrip("/") != leader:
                 self._directory.note_leader_hint(hint)
+        self._lacks_leader = code == errors.NotLeader.code
         reason, expired = "", False
         if code == errors.Unavailable.code:
             reason = self._leader_detail = error_detail(response.headers, response.body)

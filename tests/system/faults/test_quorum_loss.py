@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from raftfs import errors
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB
@@ -104,6 +105,22 @@ def test_lone_survivor_serves_only_stale_reads_until_the_quorum_returns() -> Non
         bounded = get(endpoints[survivor], "/small", "?consistency=bounded&max_staleness=0.5", Raftfs_Timeout="2")
         assert bounded.status == 503, str(bounded)
         _check_recovery(cluster, survivor)
+
+
+def test_error_of_a_client_starts_with_the_missing_majority() -> None:
+    def fail(endpoints: list[str], is_write: bool) -> str:
+        with cluster.client(*endpoints, deadline_s=3) as fs, pytest.raises(errors.RaftfsError) as caught:
+            _ = fs.write("/f", SMALL) if is_write else fs.read("/f")
+        return str(caught.value)
+
+    with run_cluster() as cluster:
+        survivor = cluster.node_urls[_kill_all_but_one(cluster)]
+        dead = [url for url in cluster.node_urls.values() if url != survivor]
+        routes = [[cluster.url], [survivor], [survivor, *dead], [*dead, survivor]]
+        with ThreadPoolExecutor(2 * len(routes)) as pool:
+            failures = [pool.submit(fail, route, is_write) for route in routes for is_write in (False, True)]
+        for failure in failures:
+            assert failure.result().startswith("a majority of the members is unreachable")
 
 
 def _check_recovery(cluster: LocalCluster, survivor: str) -> None:
