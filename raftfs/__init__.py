@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient as AsyncClient
     from raftfs.client import AsyncLease as AsyncLease
     from raftfs.client import AsyncReader as AsyncReader
+    from raftfs.client import AsyncReadingTransaction as AsyncReadingTransaction
     from raftfs.client import AsyncTextReader as AsyncTextReader
     from raftfs.client import AsyncTextWriter as AsyncTextWriter
     from raftfs.client import AsyncWatch as AsyncWatch
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
     from raftfs.client import Options as Options
     from raftfs.client import Progress as Progress
     from raftfs.client import ReadableFile as ReadableFile
+    from raftfs.client import ReadableTextFile as ReadableTextFile
+    from raftfs.client import ReadingTransaction as ReadingTransaction
     from raftfs.client import ReadWriteFile as ReadWriteFile
     from raftfs.client import RestoreSummary as RestoreSummary
     from raftfs.client import Slice as Slice
@@ -138,7 +141,8 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """
         AsyncClient AsyncLease AsyncReader AsyncTextReader AsyncTextWriter AsyncWatch AsyncWriter BothSummary Client
         Held HeldLease Options Progress ReadableFile ReadWriteFile RestoreSummary Slice SyncSummary Transaction
-        TreeSummary Watch WritableFile WritableTextFile connect
+        TreeSummary Watch WritableFile WritableTextFile connect AsyncReadingTransaction ReadingTransaction
+        ReadableTextFile
     """,
     "raftfs.client.api.admin.uploads": "UnfinishedUpload",
     "raftfs.client.http.body": "Source",

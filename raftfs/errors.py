@@ -391,6 +391,19 @@ def failed_condition(error: RaftfsError) -> int | None:
     return index
 
 
+def failed_operation(error: RaftfsError) -> int | None:
+    """Return the index of the operation that made a transaction fail, or None if it failed for another reason."""
+    index, _ = _split_item_index(error.detail, "do")
+    return index
+
+
+def renumber_failed_item(error: RaftfsError, index: int) -> None:
+    """Change the index of the failed condition or operation, for a caller who has numbered them differently."""
+    section = "do" if failed_condition(error) is None else "if"
+    _, reason = _split_item_index(error.detail, section)
+    error.detail = f"{section}[{index}]: {reason}"
+
+
 def without_operation_index(message: str) -> str:
     """Remove the index of the failed operation from a transaction's error, for a user who never saw the transaction."""
     _, reason = _split_item_index(message, "do")

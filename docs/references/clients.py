@@ -19,7 +19,7 @@ TASKS = {
     "Find and list files": ("stat", "exists", "isfile", "isdir", "list", "list_page", "glob", "walk"),
     "Create, move and delete": ("mkdir", "rename", "copy", "remove", "rmdir"),
     "Transfer local files": ("put", "get", "put_tree", "get_tree"),
-    "Coordinate programs": ("transaction", "lease", "watch", "revision"),
+    "Coordinate programs": ("transaction", "transact", "lease", "watch", "revision"),
     "Disconnect": ("close",),
 }
 

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from raftfs.client.api.file_objects.readers import AsyncTextReader as AsyncTextReader
     from raftfs.client.api.leases import AsyncLease as AsyncLease
     from raftfs.client.api.leases import HeldLease as HeldLease
+    from raftfs.client.api.transact import AsyncReadingTransaction as AsyncReadingTransaction
+    from raftfs.client.api.transact import ReadingTransaction as ReadingTransaction
     from raftfs.client.api.transactions import Transaction as Transaction
     from raftfs.client.api.transfer import BothSummary as BothSummary
     from raftfs.client.api.transfer import RestoreSummary as RestoreSummary
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
     from raftfs.client.blocking.open_files import WritableFile as WritableFile
     from raftfs.client.blocking.open_files import WritableTextFile as WritableTextFile
     from raftfs.client.blocking.reader import ReadableFile as ReadableFile
+    from raftfs.client.blocking.reader import ReadableTextFile as ReadableTextFile
     from raftfs.client.options import Options as Options
     from raftfs.client.progress import Progress as Progress
 
@@ -43,6 +46,7 @@ _MODULES = {
     "AsyncClient": "async_client",
     "AsyncLease": "api.leases",
     "AsyncReader": "api.file_objects.readers",
+    "AsyncReadingTransaction": "api.transact",
     "AsyncTextReader": "api.file_objects.readers",
     "AsyncTextWriter": "api.file_objects.open_files",
     "AsyncWatch": "api.watching",
@@ -54,6 +58,8 @@ _MODULES = {
     "Options": "options",
     "Progress": "progress",
     "ReadableFile": "blocking.reader",
+    "ReadableTextFile": "blocking.reader",
+    "ReadingTransaction": "api.transact",
     "ReadWriteFile": "blocking.open_files",
     "RestoreSummary": "api.transfer",
     "Slice": "api.compose",

@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from inspect import iscoroutinefunction
 from os import PathLike
 from pathlib import Path
-from typing import IO, cast
+from typing import IO, TYPE_CHECKING, Any, TypeVar, cast
 
 from raftfs import limits
+from raftfs.client import api
+from raftfs.client.api import transfers
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.omissions import Omissions, OnUnreadable, deferring_local_errors
 from raftfs.client.api.transfer import OnError, TreeSummary
-from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
-from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
-from raftfs.client.argument_types import BinaryReader, BinaryWriter, blame_argument, check_local_path, wrong_type
+from raftfs.client.argument_types import (
+    AsyncSender,
+    AsyncSource,
+    BinaryReader,
+    BinaryWriter,
+    blame_argument,
+    check_local_path,
+    wrong_type,
+)
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http import encoding
@@ -36,6 +46,8 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Consistency, Entry, ObjectLockRequest
+
+T = TypeVar("T")
 
 
 class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
@@ -80,9 +92,42 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     fork: the child process opens its own connections.
     """
 
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            from raftfs.common import name_hints  # kept out of a client's start-up
+
+            return name_hints.reject_or_delegate(AsyncClient, self, name, name_hints.CLIENT)
+
+    async def transact(
+        self,
+        function: Callable[[api.transact.AsyncReadingTransaction], Awaitable[T] | T],
+        *,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> T:
+        """Read and change several files atomically: call ``function(tx)``, commit its operations, and return its
+        result. ``tx`` is a ``ReadingTransaction``. With ``AsyncClient``, pass a coroutine function and await the reads.
+
+        If another client has changed a file that the function has read, it is called again, even if it has raised an
+        exception. It should therefore have no effects except through ``tx``. A function that only reads needs no
+        commit, and its result is that of one revision. Any other function can read at most 1,000 paths.
+
+        - ``lease``: the same as for ``write``.
+        - ``timeout``: limits each request, and the time for which the call retries conflicts.
+
+        Raises DeadlineExceeded if that time has passed, and the errors of ``function`` and of ``transaction``. A failed
+        ``tx.require``, ``if_match`` or ``if_absent`` is raised, not retried. After UnknownOutcome, the function is
+        never called again.
+        """
+        api.transact.check_function(function)
+        run_function = partial(api.transact.run_async_function, function)
+        attempt: api.transact.Attempt[T] = await api.transact.run_until_unchanged(self, run_function, lease, timeout)
+        return attempt.result()
+
     async def _put(
         self,
-        local: StrPath | IO[bytes] | BinaryReader,
+        local: StrPath | IO[bytes] | BinaryReader | AsyncSource,
         remote: StorePath,
         *,
         progress: bool | ProgressCallback | None = None,
@@ -101,6 +146,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
 
         If ``remote`` ends with a slash, a local path goes into that directory and keeps its name, and a file object
         raises IsADirectory.
+
+        ``AsyncClient`` also takes the asynchronous files that ``write`` accepts.
 
         A pipe or device is read until end of file. If a file grows during the upload, only its original length is
         uploaded. The mode of an executable or private file is stored as metadata, and ``get`` restores it.
@@ -154,7 +201,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     async def _get(
         self,
         remote: StorePath,
-        local: StrPath | IO[bytes] | BinaryWriter,
+        local: StrPath | IO[bytes] | BinaryWriter | AsyncSender,
         *,
         progress: bool | ProgressCallback | None = None,
         consistency: Consistency = "linearizable",
@@ -164,7 +211,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         timeout: float | None = None,
     ) -> int:
         """Download a file and return its size in bytes. ``local`` is a file path, a directory (the file keeps its
-        name), or a binary file object.
+        name), or a binary file object, which stays open. ``AsyncClient`` also takes an asynchronous file, a prepared
+        response of aiohttp, an ``asyncio.StreamWriter`` or a byte stream of anyio.
 
         All bytes come from the same version, even if the download resumes after a connection failure. An existing local
         file is replaced only when the download is complete and on disk; a failed download leaves it unchanged. Its mode
@@ -183,7 +231,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         target: Path | IO[bytes]
         if isinstance(local, (str, PathLike)):
             target = await to_thread(_download_destination, local, name)
-        elif hasattr(local, "write"):
+        elif hasattr(local, "write") or iscoroutinefunction(getattr(local, "send", None)):
             target = cast("IO[bytes]", local)
         else:
             raise wrong_type("local", "a local path or a binary file object", local)
@@ -223,17 +271,17 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         """
         check_local_path("local", local)
         top = paths.normalize_target(remote, argument="remote")
-        tree = await tree_upload.scan_for_upload(self, Path(local), top)
+        tree = await transfers.tree_upload.scan_for_upload(self, Path(local), top)
         with deferring_local_errors(on_error) as report_error:
             for path, error in tree.rejected:
                 report_error(path, error)
             with progress_reporter(progress, top) as report:
-                await tree_upload.create_directories(self, tree.restricted_directories)
+                await transfers.tree_upload.create_directories(self, tree.restricted_directories)
                 if top != paths.ROOT:
                     await self.mkdir(top, parents=True, exist_ok=True)
                 sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
-                sent |= await tree_upload.upload_links(self, tree.links, ack, report_error, {})
-            tree_upload.warn_about_followed_links(tree.followed_links, sent)
+                sent |= await transfers.tree_upload.upload_links(self, tree.links, ack, report_error, {})
+            transfers.tree_upload.warn_about_followed_links(tree.followed_links, sent)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def get_tree(
@@ -261,16 +309,19 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         """
         check_local_path("local", local)
         local = remote_spellings.require_local_destination(local)
-        target = LocalTarget(local, paths.normalize(remote, argument="remote"), Omissions(on_error))
+        top = paths.normalize(remote, argument="remote")
+        target = transfers.tree_download.LocalTarget(local, top, Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
         with self._new_holds() as holds:
-            return await download_tree(self, target, progress, concurrency, consistency, revision, holds)
+            return await transfers.tree_download.download_tree(
+                self, target, progress, concurrency, consistency, revision, holds
+            )
 
 
 def _open_upload_source(local: StrPath, remote: str) -> Body:
     body = open_local_body(local)
     if stored_links.is_created_link(Path(local)):
-        tree_upload.warn_about_followed_links([remote], [remote])
+        transfers.tree_upload.warn_about_followed_links([remote], [remote])
     return body
 
 

@@ -1,13 +1,15 @@
-"""Helpers that give wrapper functions the signature and docstring of the original, for users and for introspection."""
+"""Wrappers that keep the signature and docstring of a method, and explain a wrong use of it."""
 
 from __future__ import annotations
 
+import functools
 import inspect
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, NoReturn, ParamSpec, TypeVar, cast
 
 P = ParamSpec("P")
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 def copy_signature(wrapper: Callable[..., Any], call: Callable[..., Any], returns: Any = None) -> None:
@@ -32,3 +34,75 @@ def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs
         name = "connect" if isinstance(call, type) else call.__name__
         known = ", ".join(each for each in inspect.signature(call).parameters if each != "self")
         raise TypeError(f"{name}() {wrong}; it takes {known}") from None
+
+
+def listing_arguments(method: F) -> F:
+    """Add the names of the parameters to the TypeError for a call that does not match the method's signature."""
+
+    @functools.wraps(method)
+    def call(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(*args, **kwargs)
+        except TypeError:
+            signature = inspect.signature(method)
+            try:
+                signature.bind(*args, **kwargs)
+            except TypeError as mismatch:
+                known = ", ".join(name for name in signature.parameters if name != "self")
+                raise TypeError(f"{call.__name__}() {mismatch}; it takes {known}") from None
+            raise
+
+    return cast("F", call)
+
+
+class _Unentered:
+    """Wraps the result of a ``contextlib`` decorator, whose class would mean nothing to the reader of an error."""
+
+    def __init__(self, manager: Any, kind: str, usage: str) -> None:
+        self._manager = manager
+        self._kind = kind
+        self._usage = usage
+
+    def __repr__(self) -> str:
+        return f"<{self._kind} that has not been entered>"
+
+    def __call__(self, function: Callable[..., Any]) -> Any:
+        """Decorate a function, so that each of its calls runs in such a block."""
+        return self._manager(function)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        from raftfs.common.name_hints import missing_attribute
+
+        raise missing_attribute(self._kind, name, self._usage)
+
+
+class _Block(_Unentered):
+    def __enter__(self) -> Any:
+        return self._manager.__enter__()
+
+    def __exit__(self, *error: object) -> Any:
+        return self._manager.__exit__(*error)
+
+
+class _AsyncBlock(_Unentered):
+    async def __aenter__(self) -> Any:
+        return await self._manager.__aenter__()
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self._manager.__aexit__(*error)
+
+
+def needing_with(usage: str) -> Callable[[F], F]:
+    """Decorate a method that returns a context manager. ``usage`` is the ``with`` statement that errors suggest."""
+    block = _AsyncBlock if usage.startswith("async ") else _Block
+
+    def decorate(method: F) -> F:
+        @functools.wraps(method)
+        def call(*args: Any, **kwargs: Any) -> Any:
+            return block(method(*args, **kwargs), method.__name__, f"it in a `with` block: `{usage}:`")
+
+        return listing_arguments(cast("F", call))
+
+    return decorate

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Literal, Self
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
@@ -121,6 +121,13 @@ class Entry(_Response):
     author: Author | None = None
     version_id: str | None = None
     public: bool = False
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            from raftfs.common import name_hints  # kept out of a client's start-up
+
+            return name_hints.reject_or_delegate(Entry, self, name, name_hints.ENTRY)
 
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change

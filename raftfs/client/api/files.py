@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import random
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Literal, Unpack, overload
@@ -28,7 +25,7 @@ from raftfs.client.api.file_objects.open_options import (
 from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
-from raftfs.client.api.update_queue import Turn, UpdateQueues, inside_change
+from raftfs.client.api.update_queue import UpdateQueues, inside_change
 from raftfs.client.api.writing import send_body, send_stream
 from raftfs.client.argument_types import check_type, wrong_type
 from raftfs.client.callbacks import call_for_result
@@ -45,10 +42,8 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
-from raftfs.client.options import check_duration
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
-from raftfs.common.backoff import Backoff
 from raftfs.common.disk.file_attributes import for_new_contents
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import IN_PLACE
@@ -72,28 +67,11 @@ from raftfs.errors import (
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 
-_CONFLICT_DELAY_S_MIN: Final = 0.02  # after a conflict, ``update`` waits for a random part of a doubling delay
-_CONFLICT_DELAY_S_MAX: Final = 0.5
 _UPDATE_STALL_FRACTION: Final = 1 / 3  # of ``deadline_s``: how long an update waits for others that make no progress
 _PUBLIC_HINT: Final = "update keeps a file public; if that is not permitted, first call shares.set_public(path, False)"
 _PARENTS_HINT: Final = "pass parents=True to create it"
 _LIST_HINT: Final = "use list to see its contents"
 _NAME_HINT: Final = "include the file name in the target path"
-
-
-async def _wait_for_turn(turn: Turn, path: str, timeout: float | None) -> float | None:
-    """Return what is left of ``timeout``. Raises DeadlineExceeded."""
-    if timeout is None:
-        await turn.wait()
-        return None
-    ends_s = time.monotonic() + timeout
-    try:
-        async with asyncio.timeout(timeout):
-            await turn.wait()
-    except TimeoutError:
-        detail = f"the call timed out while it waited for this client's earlier updates of {path}"
-        raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path) from None
-    return max(round(ends_s - time.monotonic(), 3), _CONFLICT_DELAY_S_MIN)
 
 
 class FileOperationsMixin(ListingMixin):
@@ -110,7 +88,8 @@ class FileOperationsMixin(ListingMixin):
         timeout: float | None = None,
     ) -> bytes:
         """Return the bytes of a file from offset ``start`` up to, but not including, ``stop``. All bytes come from the
-        same version. If ``stop`` is None or beyond the end, the file is read to its end.
+        same version. If ``stop`` is None or beyond the end, the file is read to its end. If ``start`` is the size of
+        the file, the result is empty.
 
         - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
           most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
@@ -118,7 +97,7 @@ class FileOperationsMixin(ListingMixin):
         - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``, or in the snapshot
           with this name; see ``history.revision_at``.
 
-        Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
+        Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` exceeds the size, Unavailable,
         DeadlineExceeded.
         """
         check_byte_range(start, stop)
@@ -129,7 +108,12 @@ class FileOperationsMixin(ListingMixin):
                 if start == stop:
                     await pin_file_version(self._transport, path, query, timeout)
                     return b""
-                download = await open_download(self._transport, path, query, timeout, start, stop)
+                try:
+                    download = await open_download(self._transport, path, query, timeout, start, stop)
+                except RangeNotSatisfiable as error:
+                    if error.size != start:
+                        raise
+                    return b""  # HTTP cannot express the empty range at the end of a file
                 return await download.read_all()
 
     async def read_text(
@@ -193,7 +177,9 @@ class FileOperationsMixin(ListingMixin):
 
         - ``data``: bytes, a binary file object, or a synchronous or asynchronous iterable of bytes. An iterable is
           sent in parts, like a file from ``open``, so it survives the death of a server and may pause for up to a day.
-          ``Client`` runs the code of a file or synchronous iterable on the calling thread.
+          ``Client`` runs the code of a file or synchronous iterable on the calling thread. ``AsyncClient`` also reads
+          asynchronous files in blocks, such as an upload in aiohttp or FastAPI, or an ``asyncio.StreamReader``. A
+          stream is read only once, so do not pass it again after an error.
         - ``if_absent``: write only if the path does not exist; otherwise raise AlreadyExists.
         - ``if_match``: write only if the file has this revision (compare-and-swap); otherwise raise PreconditionFailed.
         - ``content_type``, ``metadata``: stored with the file.
@@ -284,24 +270,18 @@ class FileOperationsMixin(ListingMixin):
             raise wrong_type("change", "a function", change)
         paths.reject_trailing_slash(path)
         normal = paths.normalize(path)
-        patience_s = self.options.deadline_s if timeout is None else timeout
-        check_duration("timeout", patience_s)
-        ends_s = time.monotonic() + patience_s
-        backoff = Backoff(_CONFLICT_DELAY_S_MIN, _CONFLICT_DELAY_S_MAX)
+        from raftfs.client.api.conflict_retries import ConflictRetries  # kept out of a client's start-up
+
+        retries = ConflictRetries(self.options, timeout)
         with self._update_queues.turn_at(normal) as turn:
-            read_timeout = await _wait_for_turn(turn, normal, timeout)
-            if timeout is None:  # a long queue is no failure, as long as it advances
-                ends_s = time.monotonic() + patience_s
+            read_timeout = await retries.wait_for_turn(turn, normal)
             while True:
                 entry = await self._try_update(path, change, default, parents, lease, read_timeout, timeout)
                 if entry is not None:
                     return entry
-                await asyncio.sleep(min(random.uniform(0, backoff.advance()), ends_s - time.monotonic()))
-                remaining_s = ends_s - time.monotonic()
-                if remaining_s <= 0:
-                    detail = f"other writers changed {normal} during every attempt for {patience_s:g} s"
-                    raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path)
-                await _wait_for_turn(turn, normal, None if timeout is None else remaining_s)  # it may have lost it
+                if not await retries.pause():
+                    raise retries.timeout_error(normal)
+                await retries.wait_for_turn(turn, normal)  # it may have lost it
 
     @cached_property
     def _update_queues(self) -> UpdateQueues:
@@ -652,7 +632,8 @@ class FileOperationsMixin(ListingMixin):
           ``metadata``, ``parents`` and ``lease``. For "a", those of ``append``. ``timeout`` limits the opening and each
           request of a written file, but not how long the file is open.
 
-        A file opened for reading is seekable, and keeps reading the same version for as long as it is open.
+        A file opened for reading is seekable, and keeps reading the same version for as long as it is open. Its
+        ``entry`` describes that version. A written file has an ``entry`` once it is closed.
         Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
         an exception. Do not wrap it in ``io.TextIOWrapper``, which closes it even after an exception and so publishes
         a partial file; use a text mode. A written file survives the death of any one server and a pause of up to a day.
@@ -729,10 +710,10 @@ class FileOperationsMixin(ListingMixin):
         consistency = options.get("consistency", "linearizable")
         query = encoding.read_query_params(consistency, options.get("max_staleness"), revision)
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            pinned = await pin_file_version(self._transport, path, query, timeout)
+            pinned, entry = await pin_file_version(self._transport, path, query, timeout)
         if start > pinned.size:
             raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {pinned.size} bytes")
-        reader = AsyncReader(self._transport, pinned)
+        reader = AsyncReader(self._transport, pinned, entry)
         if stop is not None:
             reader.size = min(reader.size, stop)
         await reader.seek(start)

@@ -12,18 +12,18 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from urllib.parse import quote
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.lease_waiter import LeaseWaiter
 from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
+from raftfs.client.signatures import listing_arguments
 from raftfs.common import paths
 from raftfs.compatibility.earlier_methods import is_overridden
 from raftfs.compatibility.earlier_names import EarlierAsyncNames
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
-from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import build_model
 
 _RENEWALS_PER_TTL = 4
@@ -64,8 +64,15 @@ class HeldLease:
     def check(self) -> None:
         """Raise LeaseLost if ``lost`` is true."""
         if self.lost:
-            state = "is no longer held" if self.token else "has not been acquired"
+            state = "is no longer held" if self.token else "has not been acquired: enter it in a `with` block"
             raise LeaseLost(f"the lease {self.name} {state}", outcome="not_applied")
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            from raftfs.common import name_hints  # kept out of a client's start-up
+
+            return name_hints.reject_or_delegate(HeldLease, self, name, name_hints.LEASE)
 
     def __repr__(self) -> str:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
@@ -73,12 +80,12 @@ class HeldLease:
 
 if TYPE_CHECKING:
     # Writes accept a LeaseEntry too, but a wider type for ``lease`` would invalidate overrides in users' subclasses.
-    class _EntryForWrites(LeaseEntry, HeldLease):
+    class _EntryForWrites(models.LeaseEntry, HeldLease):
         check: None  # type: ignore[assignment]  # an entry does not have it
 
     AcquiredLease: TypeAlias = _EntryForWrites | Any  # Any: an override may return a plain LeaseEntry
 else:
-    AcquiredLease = LeaseEntry
+    AcquiredLease = "models.LeaseEntry"
 
 
 class _LeaseCopy(HeldLease):
@@ -115,6 +122,7 @@ def _pickle_as_copy(lease: HeldLease) -> tuple[Any, ...]:
 
 
 class LeaseMixin(BaseClientMixin):
+    @listing_arguments
     def lease(
         self,
         name: str,
@@ -157,8 +165,8 @@ class Leases(Namespace[C]):
         result to writes as ``lease``. Raises LeaseHeld, Forbidden."""
         return await self._send_acquisition(_build_request(name, holder, ttl_s), timeout)
 
-    async def _send_acquisition(self, body: LeaseRequest, timeout: float | None) -> LeaseEntry:
-        acquiring = self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
+    async def _send_acquisition(self, body: models.LeaseRequest, timeout: float | None) -> models.LeaseEntry:
+        acquiring = self._write("POST", "/v1/leases", body, models.LeaseEntry, timeout)
         return await create_or_undo(
             self._client._transport, acquiring, lambda entry: self.release(body.name, entry.token)
         )
@@ -169,8 +177,8 @@ class Leases(Namespace[C]):
     ) -> AcquiredLease:
         """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
         ``acquire``. Raises LeaseLost."""
-        body = build_model(LeaseRenewal, token=token, ttl_s=ttl_s)
-        return await self._write("PATCH", f"/v1/leases{quote_path(name)}", body, LeaseEntry, timeout)
+        body = build_model(models.LeaseRenewal, token=token, ttl_s=ttl_s)
+        return await self._write("PATCH", f"/v1/leases{quote_path(name)}", body, models.LeaseEntry, timeout)
 
     @call(was="lease_release")
     async def release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
@@ -180,14 +188,14 @@ class Leases(Namespace[C]):
         await self._delete(f"/v1/leases{quote_path(name)}", timeout, query=query)
 
     @call(was="lease_list")
-    async def list(self, *, timeout: float | None = None) -> builtins.list[LeaseEntry]:
+    async def list(self, *, timeout: float | None = None) -> builtins.list[models.LeaseEntry]:
         """Return all currently held leases, sorted by name."""
-        return (await self._get("/v1/leases", LeaseList, timeout)).leases
+        return (await self._get("/v1/leases", models.LeaseList, timeout)).leases
 
 
-def _build_request(name: str, holder: str | None, ttl_s: float) -> LeaseRequest:
+def _build_request(name: str, holder: str | None, ttl_s: float) -> models.LeaseRequest:
     holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
-    return build_model(LeaseRequest, name=paths.normalize(name, argument="name"), holder=holder, ttl_s=ttl_s)
+    return build_model(models.LeaseRequest, name=paths.normalize(name, argument="name"), holder=holder, ttl_s=ttl_s)
 
 
 class AsyncLease(HeldLease):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Final, Unpack
+from typing import IO, TYPE_CHECKING, Any, Final, Unpack, cast
 
 import msgspec
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import transfer
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.compose import Held, Slice, to_file_part
@@ -19,42 +19,25 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.staging import ContentStager
-from raftfs.client.argument_types import check_local_path
+from raftfs.client.argument_types import AsyncSource, BinaryReader, check_local_path
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody, open_local_body, spool_to_seekable
+from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import json_request
-from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.sources import can_rewind, iter_blocks
-from raftfs.client.http.spool import Spool
+from raftfs.client.http.spool import Spool, StreamCopies
 from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
+from raftfs.client.signatures import needing_with
 from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_methods import MYPY, earlier_name
+from raftfs.errors import DeadlineExceeded
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
-from raftfs.models.replication import MarkerChange
-from raftfs.models.transactions import (
-    AppendOperation,
-    BucketOperation,
-    ComposeOperation,
-    CopyOperation,
-    ImportedVersion,
-    MetadataOperation,
-    MkdirOperation,
-    ObjectLockOperation,
-    Operation,
-    Precondition,
-    PublicOperation,
-    RemoveOperation,
-    RenameOperation,
-    TransactionRequest,
-    TransactionResult,
-    WriteOperation,
-)
 from raftfs.models.validation import build_model
 
 _UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
@@ -67,17 +50,22 @@ class Transaction:
 
     _has_ended = False  # for a transaction that release 0.3.0 has pickled
     _spool: Spool | None = None
+    _streams: StreamCopies | None = None
+    _is_blocking = False  # it belongs to a ``Client``, whose event loop is not the caller's
+    _optional_removals: frozenset[int] = frozenset()  # the indexes of the operations with ``missing_ok``
 
-    def __init__(self, asked: TransactionRequest | None = None) -> None:
+    def __init__(self, asked: models.transactions.TransactionRequest | None = None) -> None:
         """Start with the preconditions and operations of the request ``asked``, if one is given."""
         # ``Any`` instead of ``None``, as in typeshed, so that type checkers accept both ``tx.result.results`` after the
         # block and a test for None.
-        self.result: TransactionResult | Any = None
+        self.result: models.transactions.TransactionResult | Any = None
         """None until the transaction is committed. After that, ``result.revision`` is the resulting revision of the
         store, and ``result.results`` holds the result of each operation."""
-        self.conditions: list[Precondition] = [] if asked is None else asked.conditions
-        self.operations: list[Operation] = [] if asked is None else asked.operations
-        self.marker: MarkerChange | None = None if asked is None else asked.marker  # set by replicators
+        self.conditions: list[models.transactions.Precondition] = [] if asked is None else asked.conditions
+        self.operations: list[models.transactions.Operation] = [] if asked is None else asked.operations
+        self.marker: models.replication.MarkerChange | None = (
+            None if asked is None else asked.marker
+        )  # set by replicators
         # Authors to record instead of the caller, by operation index; the other operations then have none.
         self.authors: dict[int, Author | None] = {} if asked is None else dict(enumerate(asked.authors or ()))
         # For an import by an administrator: the revision to which the store's revision is raised first.
@@ -90,6 +78,13 @@ class Transaction:
     def __repr__(self) -> str:
         state = "not done" if self.result is None else f"done at revision {self.result.revision}"
         return f"<Transaction of {len(self.operations)} changes, {state}>"
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            from raftfs.common import name_hints  # kept out of a client's start-up
+
+            return name_hints.reject_or_delegate(Transaction, self, name, name_hints.TRANSACTION)
 
     def _end(self) -> None:
         self._has_ended = True
@@ -114,12 +109,14 @@ class Transaction:
         raises PreconditionFailed."""
         self._require_open()
         path = paths.normalize(path)
-        self.conditions.append(build_model(Precondition, path=path, exists=exists, revision=revision, type=type))
+        self.conditions.append(
+            build_model(models.transactions.Precondition, path=path, exists=exists, revision=revision, type=type)
+        )
 
     def write(
         self,
         path: StorePath,
-        data: Bytes | IO[bytes] | Iterable[bytes] | SeekableBody,
+        data: Bytes | IO[bytes] | Iterable[bytes] | AsyncSource | SeekableBody,
         *,
         if_absent: bool = False,
         if_match: FileRevision | None = None,
@@ -128,14 +125,18 @@ class Transaction:
         parents: bool = False,
         object_lock: ObjectLockRequest | None = None,
         public: bool = False,
-    ) -> None:
+    ) -> Any:
         """Create or replace a file. The arguments are the same as for the client's ``write``.
 
         ``data`` is copied during this call, so you can reuse or close it afterwards. A seekable file keeps its
         position. Beyond 16 MiB per transaction, copies of files and iterables are kept in TMPDIR; ``put`` needs none.
+
+        With ``AsyncClient``, an asynchronous file or iterable is copied when the block ends. To copy it at once, as you
+        must before you close it or request the next part of a multipart upload, await this call.
         """
+        body = self._copy_contents(data)
         self._add_write(
-            self._copy_contents(data),
+            body,
             path=path,
             if_absent=if_absent,
             if_match=if_match,
@@ -145,6 +146,7 @@ class Transaction:
             object_lock=object_lock,
             public=public or None,
         )
+        return body if isinstance(body, Awaitable) else None
 
     def write_text(
         self,
@@ -174,7 +176,7 @@ class Transaction:
 
     def put(
         self,
-        local: StrPath,
+        local: StrPath | IO[bytes] | BinaryReader | AsyncSource,
         remote: StorePath,
         *,
         if_absent: bool = False,
@@ -184,14 +186,22 @@ class Transaction:
         parents: bool = False,
         object_lock: ObjectLockRequest | None = None,
         public: bool = False,
-    ) -> None:
+    ) -> Any:
         """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
-        pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
-        check_local_path("local", local)
-        os.stat(local)
+        pipe or device is read until end of file. A file object is copied as in ``write``, whose other
+        arguments this method has too. Raises OSError."""
+        body: SeekableBody | Path
+        if isinstance(local, BinaryReader | AsyncIterable) and not isinstance(local, os.PathLike):
+            body = self._copy_contents(local)
+        else:
+            check_local_path("local", local)
+            local = cast("StrPath", local)
+            os.stat(local)
+            body = Path(local)
+            remote = paths.into_directory(remote, body.name)
         self._add_write(
-            Path(local),
-            path=paths.into_directory(remote, Path(local).name),
+            body,
+            path=remote,
             if_absent=if_absent,
             if_match=if_match,
             content_type=content_type,
@@ -200,6 +210,7 @@ class Transaction:
             object_lock=object_lock,
             public=public or None,
         )
+        return body if isinstance(body, Awaitable) else None
 
     def _copy_contents(self, data: Any) -> SeekableBody:
         self._require_open()
@@ -209,27 +220,52 @@ class Transaction:
             return data
         if isinstance(data, str):
             raise TypeError("data must be bytes, not str; convert the text with text.encode()")
-        blocks = iter_blocks(data)
-        start = data.tell() if can_rewind(data) else None
         if self._spool is None:
             self._spool = Spool()
-        body = self._spool.store(blocks)
+        if (unread := self._defer_async_copy(data, self._spool)) is not None:
+            return unread
+        return self._copy_now(data, self._spool)
+
+    def _copy_now(self, data: Any, spool: Spool) -> SeekableBody:
+        blocks = iter_blocks(data)
+        start = data.tell() if can_rewind(data) else None
+        body = spool.store(blocks)
         if start is not None:
             data.seek(start)  # one file object may be written to several paths
         return body
 
+    def _defer_async_copy(self, data: object, spool: Spool) -> SeekableBody | None:
+        """Return a body that must be awaited if ``data`` is asynchronous, and otherwise None."""
+        from raftfs.client import async_files  # kept out of a client's start-up
+        from raftfs.client.http.async_copies import AsyncCopy
+
+        blocks = async_files.iter_async_blocks(data)
+        if blocks is None:
+            return None
+        if self._is_blocking:
+            raise async_files.async_source_error("data", data)
+        if self._streams is None:
+            self._streams = StreamCopies()
+        return AsyncCopy(data, blocks, spool, self._streams)
+
     def _add_write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
-        self._add_operation(WriteOperation, data=b"", metadata=encoding.check_metadata(metadata), **options)
+        self._add_operation(
+            models.transactions.WriteOperation, data=b"", metadata=encoding.check_metadata(metadata), **options
+        )
         self.bodies[len(self.operations) - 1] = body
 
-    def _add_operation(self, kind: Callable[..., Operation], **fields: Any) -> None:
+    def _add_operation(self, kind: Callable[..., models.transactions.Operation], **fields: Any) -> None:
         self._require_open()
         for name in fields.keys() & {"path", "source", "target"}:
             if name == "target":
                 fields[name] = paths.normalize_move_target(fields[name])
-            elif kind in (WriteOperation, AppendOperation, ComposeOperation):
+            elif kind in (
+                models.transactions.WriteOperation,
+                models.transactions.AppendOperation,
+                models.transactions.ComposeOperation,
+            ):
                 fields[name] = paths.normalize_file_target(fields[name])
-            elif kind is MkdirOperation:
+            elif kind is models.transactions.MkdirOperation:
                 fields[name] = paths.normalize_target(fields[name])
             else:
                 fields[name] = paths.normalize(fields[name])
@@ -238,32 +274,41 @@ class Transaction:
     def append(
         self,
         path: StorePath,
-        data: Bytes | IO[bytes] | Iterable[bytes] | SeekableBody,
+        data: Bytes | IO[bytes] | Iterable[bytes] | AsyncSource | SeekableBody,
         *,
         offset: int | None = None,
         if_match: FileRevision | None = None,
+        content_type: str | None = None,
         create: bool = True,
         parents: bool = False,
-    ) -> None:
+    ) -> Any:
         """Append ``data``, which is copied as in ``write``. ``create`` creates the file if it does not exist.
-        ``offset`` is the size that the file must have before the append."""
+        ``offset`` and ``content_type`` are the same as for the client's ``append``."""
         body = self._copy_contents(data)
         self._add_operation(
-            AppendOperation, path=path, data=b"", offset=offset, if_match=if_match, create=create, parents=parents
+            models.transactions.AppendOperation,
+            path=path,
+            data=b"",
+            offset=offset,
+            if_match=if_match,
+            content_type=content_type,
+            create=create,
+            parents=parents,
         )
         self.bodies[len(self.operations) - 1] = body
+        return body if isinstance(body, Awaitable) else None
 
     def mkdir(self, path: StorePath, *, parents: bool = False, exist_ok: bool = False) -> None:
         """Create a directory."""
-        self._add_operation(MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
+        self._add_operation(models.transactions.MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
 
     def rmdir(self, path: StorePath) -> None:
         """Remove an empty directory."""
-        self._add_operation(RemoveOperation, path=path, type="directory")
+        self._add_operation(models.transactions.RemoveOperation, path=path, type="directory")
 
     def _rmdir_unless_configured(self, path: StorePath, if_match: FileRevision | None) -> None:
         """Like ``rmdir``, but the commit raises Conflict if that would drop a quota, lifecycle rules or object lock."""
-        self._add_operation(RemoveOperation, path=path, type="directory", if_match=if_match)
+        self._add_operation(models.transactions.RemoveOperation, path=path, type="directory", if_match=if_match)
         self._spares_settings = True
 
     def _attribute_to(self, author: Author | TreeAuthor | None) -> int:
@@ -279,7 +324,7 @@ class Transaction:
         another store. None lets the cluster choose the ID. Requires ``admin:/``."""
         self._require_open()
         last = self.operations[-1]
-        kind: Callable[..., Operation] = type(last)
+        kind: Callable[..., models.transactions.Operation] = type(last)
         self.operations[-1] = build_model(kind, **{**dict(last), "version_id": version_id})
 
     def set_imported(self, created_ms: int, modified_ms: int) -> None:
@@ -288,15 +333,29 @@ class Transaction:
         and data format 6."""
         self._require_open()
         last = self.operations[-1]
-        kind: Callable[..., Operation] = type(last)
-        imported = build_model(ImportedVersion, created_ms=created_ms, modified_ms=modified_ms)
+        kind: Callable[..., models.transactions.Operation] = type(last)
+        imported = build_model(models.transactions.ImportedVersion, created_ms=created_ms, modified_ms=modified_ms)
         self.operations[-1] = build_model(kind, **{**dict(last), "imported": imported})
 
-    def remove(self, path: StorePath, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
-        """Delete a file or, with ``recursive``, a directory and its contents."""
+    def remove(
+        self,
+        path: StorePath,
+        *,
+        recursive: bool = False,
+        missing_ok: bool = False,
+        if_match: FileRevision | None = None,
+    ) -> None:
+        """Delete a file or, with ``recursive``, a directory and its contents. With ``missing_ok``, a missing path is no
+        error, and its result has the revision 0. This needs the permission to look the path up."""
         self._add_operation(
-            RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
+            models.transactions.RemoveOperation,
+            path=path,
+            type=None if recursive else "file",
+            recursive=recursive,
+            if_match=if_match,
         )
+        if missing_ok and if_match is None:  # a missing path fails ``if_match``
+            self._optional_removals |= {len(self.operations) - 1}
 
     def rename(
         self,
@@ -309,7 +368,12 @@ class Transaction:
     ) -> None:
         """Rename a file or directory, with the arguments of the client's ``rename``."""
         self._add_operation(
-            RenameOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match
+            models.transactions.RenameOperation,
+            source=source,
+            target=target,
+            replace=replace,
+            parents=parents,
+            if_match=if_match,
         )
 
     def copy(
@@ -325,7 +389,7 @@ class Transaction:
     ) -> None:
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
         self._add_operation(
-            CopyOperation,
+            models.transactions.CopyOperation,
             source=source,
             target=target,
             replace=replace,
@@ -351,7 +415,7 @@ class Transaction:
         """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
         they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
         self._add_operation(
-            ComposeOperation,
+            models.transactions.ComposeOperation,
             path=path,
             parts=[to_file_part(part) for part in parts],
             content_type=content_type,
@@ -375,12 +439,25 @@ class Transaction:
         unchanged."""
         changes = encoding.check_metadata(metadata, allow_none=True)
         self._add_operation(
-            MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match
+            models.transactions.MetadataOperation,
+            path=path,
+            metadata=changes,
+            content_type=content_type,
+            if_match=if_match,
         )
 
-    def set_public(self, path: StorePath, public: bool = True, *, if_match: FileRevision | None = None) -> None:
-        """Make the current version public or private, like the client's ``shares.set_public``."""
-        self._add_operation(PublicOperation, path=path, public=public, if_match=if_match)
+    def set_public(
+        self,
+        path: StorePath,
+        public: bool = True,
+        *,
+        if_match: FileRevision | None = None,
+        version_id: str | None = None,
+    ) -> None:
+        """Make a version public or private, like the client's ``shares.set_public``."""
+        self._add_operation(
+            models.transactions.PublicOperation, path=path, public=public, if_match=if_match, version_id=version_id
+        )
 
     def configure_bucket(
         self, name: str, *, if_match: FileRevision | None = None, **settings: Unpack[BucketChanges]
@@ -388,16 +465,17 @@ class Transaction:
         """Change settings of a bucket, given by its name or path, with the arguments of the client's ``buckets.set``.
         Before data format 6, this must directly follow the ``mkdir`` that creates the bucket."""
         path = "/" + name.removeprefix("/")
-        self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)
+        self._add_operation(models.transactions.BucketOperation, path=path, if_match=if_match, **settings)
 
     def set_object_lock_config(
         self, path: StorePath, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None
     ) -> None:
         """Enable object lock for a directory, with the arguments of the client's ``admin.retention.enable``."""
-        self._add_operation(ObjectLockOperation, path=path, mode=mode, days=days, years=years)
+        self._add_operation(models.transactions.ObjectLockOperation, path=path, mode=mode, days=days, years=years)
 
 
 class TransactionMixin(ListingMixin):
+    @needing_with("async with fs.transaction() as tx")
     @asynccontextmanager
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
@@ -406,11 +484,11 @@ class TransactionMixin(ListingMixin):
         use ``async with``; the methods of ``tx`` are not awaited.
 
         The operations, at most 1,000, are sent and committed when the block ends. ``lease`` is the same as for
-        ``write``.
+        ``write``. To base the operations on what files contain, use ``transact``.
 
-        Raises PreconditionFailed if a ``tx.require`` precondition fails, or the error of the first operation that
-        fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
-        changed. Otherwise raises the same errors as ``write``.
+        Raises PreconditionFailed if a ``tx.require`` precondition fails. The first operation that fails raises the same
+        error as the client's method, and its message starts with the operation's zero-based index: ``do[3]: ...``. In
+        both cases nothing is changed. Otherwise raises the same errors as ``write``.
         """
         self._transport.open()  # a closed client fails before the block runs
         asked = Transaction()
@@ -418,13 +496,19 @@ class TransactionMixin(ListingMixin):
             yield asked
         finally:
             asked._end()
-        with adding_hints_to_errors(no_directory="pass parents=True to create it"):
-            await self.commit(asked, lease=lease, timeout=timeout)
+        await self._commit_block(asked, lease, timeout)
+
+    async def _commit_block(self, tx: Transaction, lease: HeldLease | None, timeout: float | None) -> None:
+        """Unlike ``commit``, whose errors the gateways translate for their protocols, raise those of single calls."""
+        from raftfs.client.api.transaction_errors import like_single_calls  # kept out of a client's start-up
+
+        with like_single_calls(tx):
+            await self.commit(tx, lease=lease, timeout=timeout)
 
     @earlier_name
     async def _commit(
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
-    ) -> TransactionResult:
+    ) -> models.transactions.TransactionResult:
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
         ``transaction``. Once that has succeeded, nothing can be added to it, but it can be committed again."""
         had_ended = asked._has_ended
@@ -440,56 +524,81 @@ class TransactionMixin(ListingMixin):
 
     async def _send_transaction(
         self, asked: Transaction, lease: HeldLease | None, timeout: float | None
-    ) -> TransactionResult:
+    ) -> models.transactions.TransactionResult:
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
-            TransactionRequest,
+            models.transactions.TransactionRequest,
             conditions=asked.conditions,
             operations=asked.operations,
             marker=asked.marker,
             authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
             revision_floor=asked.revision_floor or None,
         )
+        await _copy_async_sources(asked, timeout)
         request = request.model_copy(update={"operations": await self._add_local_modes(asked, timeout)})
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         if asked._spares_settings:
             headers[SPARES_SETTINGS] = "true"
-        is_import = any(isinstance(one, WriteOperation) and one.imported is not None for one in asked.operations)
+        is_import = any(
+            isinstance(one, models.transactions.WriteOperation) and one.imported is not None for one in asked.operations
+        )
         is_exact_copy = is_import or asked.marker is not None
         async with ContentStager(self._transport, timeout_s=timeout, is_exact_copy=is_exact_copy) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 
-            async def post(resolved: TransactionRequest) -> TransactionResult:
+            async def post(resolved: models.transactions.TransactionRequest) -> models.transactions.TransactionResult:
                 sent = json_request("POST", "/v1/transactions", resolved, timeout, headers=headers)
-                return await self._fetch_json(sent, TransactionResult)
+                return await self._fetch_json(sent, models.transactions.TransactionResult)
 
-            async def send() -> TransactionResult:
+            async def post_needed_operations(
+                resolved: models.transactions.TransactionRequest,
+            ) -> models.transactions.TransactionResult:
+                if not asked._optional_removals:
+                    return await post(resolved)
+                from raftfs.client.api.optional_removals import send_with_optional_removals
+
+                return await send_with_optional_removals(self, resolved, asked._optional_removals, post, timeout)
+
+            async def send() -> models.transactions.TransactionResult:
                 from raftfs.client.api.directory_targets import send_resolved  # kept out of a client's start-up
 
-                return await send_resolved(self, request, post, timeout)
+                return await send_resolved(self, request, post_needed_operations, timeout)
 
-            compositions = [one for one in request.operations if isinstance(one, ComposeOperation)]
+            compositions = [one for one in request.operations if isinstance(one, models.transactions.ComposeOperation)]
             asked.result = await send_compositions(self, compositions, send)
         return asked.result
 
-    async def _add_local_modes(self, asked: Transaction, timeout: float | None) -> list[Operation]:
+    async def _add_local_modes(self, asked: Transaction, timeout: float | None) -> list[models.transactions.Operation]:
         """Return the operations, with the mode of its local file in the metadata of each ``put``."""
         operations = list(asked.operations)
         for number, body in asked.bodies.items():
             write = operations[number]
-            if isinstance(body, Path) and isinstance(write, WriteOperation):
+            if isinstance(body, Path) and isinstance(write, models.transactions.WriteOperation):
                 mode = (await to_thread(os.stat, body)).st_mode
                 metadata = await self._mode_metadata(write.path, mode, write.if_absent, timeout)
                 operations[number] = write.model_copy(update={"metadata": metadata | write.metadata})
         return operations
 
 
+async def _copy_async_sources(tx: Transaction, timeout_s: float | None) -> None:
+    try:
+        async with enforce_call_timeout(timeout_s):
+            for body in tx.bodies.values():
+                if isinstance(body, Awaitable):
+                    await body
+    except DeadlineExceeded as error:
+        error.outcome = "not_applied"
+        raise
+
+
 async def _inline_or_stage_contents(
-    tx: Transaction, request: TransactionRequest, stager: ContentStager
-) -> list[Operation]:
+    tx: Transaction, request: models.transactions.TransactionRequest, stager: ContentStager
+) -> list[models.transactions.Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
     # ``send_compositions`` may replace the parts, which must not affect a later commit of the same transaction.
-    operations = [one.model_copy() if isinstance(one, ComposeOperation) else one for one in request.operations]
+    operations = [
+        one.model_copy() if isinstance(one, models.transactions.ComposeOperation) else one for one in request.operations
+    ]
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
     # The space left in the request for inline contents, after reserving an upload reference for each content.
     free_bytes = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(tx.bodies) * _UPLOAD_REF_BYTES

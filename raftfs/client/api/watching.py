@@ -11,7 +11,7 @@ from typing import Self, TypeAlias
 
 import aiohttp
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.client.api import legacy
 from raftfs.client.api.history import History, since_query_params
 from raftfs.client.api.listing import ListingMixin
@@ -19,25 +19,27 @@ from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.options import check_duration
+from raftfs.client.signatures import listing_arguments
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
-from raftfs.models import Bookmark, WatchEvent
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
-_Connect: TypeAlias = Callable[
-    [StoreRevision | Bookmark | None], AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]
-]
+_Connect: TypeAlias = """Callable[
+    [StoreRevision | models.Bookmark | None], AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]
+]"""
 
 
-class AsyncWatch(BatchIterator[WatchEvent]):
+class AsyncWatch(BatchIterator["models.WatchEvent"]):
     """The iterator that ``AsyncClient.watch`` returns. An ``async with`` block starts it at once, so that it sees all
     later changes, and closes it at the end. A cancelled ``anext`` or ``poll`` neither ends it nor loses an event."""
 
-    def __init__(self, connect: _Connect, since: StoreRevision | Bookmark | None, timeout_s: float | None) -> None:
+    def __init__(
+        self, connect: _Connect, since: StoreRevision | models.Bookmark | None, timeout_s: float | None
+    ) -> None:
         self._abandoned = asyncio.Event()  # set from a cancelled wait until the next one
         super().__init__(_batches_of_events(connect, since, self._abandoned))
         self._timeout_s = timeout_s
@@ -59,13 +61,13 @@ class AsyncWatch(BatchIterator[WatchEvent]):
     async def __aexit__(self, *exc: object) -> None:
         await self.aclose()
 
-    async def __anext__(self) -> WatchEvent:
+    async def __anext__(self) -> models.WatchEvent:
         event = await self.poll(self._timeout_s)
         if event is None:
             raise StopAsyncIteration if self.closed else self._timeout_error()
         return event
 
-    async def poll(self, timeout: float | None) -> WatchEvent | None:
+    async def poll(self, timeout: float | None) -> models.WatchEvent | None:
         """Return the next event, or None if there is none within ``timeout`` seconds or the watch is closed."""
         for left_s in poll_timeouts(timeout):
             if self._items or self.closed:
@@ -83,7 +85,7 @@ class AsyncWatch(BatchIterator[WatchEvent]):
         """True after ``close``, and after an error other than that of ``timeout``."""
         return self._batches is None
 
-    def _pop(self) -> WatchEvent | None:
+    def _pop(self) -> models.WatchEvent | None:
         try:
             return self._items.popleft()
         except IndexError:
@@ -104,8 +106,8 @@ def poll_timeouts(timeout_s: float | None) -> Iterator[float | None]:
 
 
 async def _batches_of_events(
-    connect: _Connect, since: StoreRevision | Bookmark | None, abandoned: asyncio.Event
-) -> AsyncGenerator[list[WatchEvent], None]:
+    connect: _Connect, since: StoreRevision | models.Bookmark | None, abandoned: asyncio.Event
+) -> AsyncGenerator[list[models.WatchEvent], None]:
     """Yield the events of each step; the first batch shows that the watch has started. An abandoned watch disconnects
     at its next event or heartbeat, because the traceback of a cancelled task can keep it alive for long."""
     while True:
@@ -118,16 +120,21 @@ async def _batches_of_events(
 
 
 class WatchMixin(ListingMixin):
-    async def _bookmark_at(self, revision: StoreRevision, after: Bookmark | None = None) -> Bookmark:
+    async def _bookmark_at(self, revision: StoreRevision, after: models.Bookmark | None = None) -> models.Bookmark:
         """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
         try:
             query = {"at": str(revision), **since_query_params(after)}
-            return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), Bookmark)
+            return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), models.Bookmark)
         except NoSuchRoute:
             return await legacy.bookmark_at(History(self).bookmark, revision, after)
 
+    @listing_arguments
     def _watch(
-        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
+        self,
+        path: StorePath = "/",
+        *,
+        since: StoreRevision | models.Bookmark | None = None,
+        timeout: float | None = None,
     ) -> AsyncWatch:
         """Watch a path and everything below it. The iterator yields each change exactly once and in order, as it
         happens, until any thread or signal handler calls its ``close``.
@@ -152,15 +159,15 @@ class WatchMixin(ListingMixin):
     watch = extended_method(_watch)
 
     async def _watch_with_bookmarks(
-        self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        self, path: StorePath, since: StoreRevision | models.Bookmark | None = None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]:
         """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
 
         If nothing changes below ``path``, the server still sends a bookmark without events every few seconds and, with
         ``progress``, whenever anything changes in the store.
         """
         while True:
-            if isinstance(since, Bookmark) and since.timeline is None:
+            if isinstance(since, models.Bookmark) and since.timeline is None:
                 await History(self).bookmark(since)  # the watch itself verifies only a bookmark with a timeline
             async with aclosing(self._watch_until_disconnect(path, since, progress=progress)) as steps:
                 async for since, events in steps:
@@ -169,15 +176,15 @@ class WatchMixin(ListingMixin):
 
     async def _watch_with_revisions(
         self, path: StorePath, since: StoreRevision | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[StoreRevision, list[WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[StoreRevision, list[models.WatchEvent]], None]:
         """Like ``_watch_with_bookmarks``, but yield revisions, for callers that do not save their position."""
         async with aclosing(self._watch_with_bookmarks(path, since, progress=progress)) as steps:
             async for position, events in steps:
                 yield position.revision, events
 
     async def _watch_until_disconnect(
-        self, path: StorePath, since: StoreRevision | Bookmark | None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        self, path: StorePath, since: StoreRevision | models.Bookmark | None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]:
         flags = encoding.flag_query_params(progress=progress)
         query = {"prefix": paths.normalize(path), **flags, **since_query_params(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
@@ -189,10 +196,10 @@ class WatchMixin(ListingMixin):
                     for fields in blocks:
                         position = responses.parse_int_header(fields, "id", url), fields.get("timeline")
                         if "data" in fields and "event" not in fields:
-                            events.append(responses.parse_model(WatchEvent, fields["data"].encode(), url))
+                            events.append(responses.parse_model(models.WatchEvent, fields["data"].encode(), url))
                             position = position[0], events[-1].timeline
                     if position is not None:
-                        yield Bookmark(revision=position[0], timeline=position[1]), events
+                        yield models.Bookmark(revision=position[0], timeline=position[1]), events
         except _CONNECTION_ERRORS:
             pass
         finally:

@@ -7,13 +7,27 @@ import io
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, get_args, overload
+from functools import partial
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Literal,
+    ParamSpec,
+    Self,
+    TypeAlias,
+    TypeVar,
+    Unpack,
+    cast,
+    get_args,
+    overload,
+)
 
-from raftfs import limits
+from raftfs import limits, models
+from raftfs.client import api
 from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions, ReadOptions, WriteOptions, select_options
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.update_queue import allowing_nested_updates
 from raftfs.client.argument_types import blame_argument
@@ -22,27 +36,27 @@ from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
 from raftfs.client.blocking.log_relay import LOG_RELAY
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
-from raftfs.client.blocking.reader import RawReader, ReadableFile
+from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.earlier_names import EarlierBlockingNames
 from raftfs.client.finalizers import Finalizer
-from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured
-from raftfs.client.signatures import call_with_usage_hint, copy_signature
+from raftfs.client.signatures import call_with_usage_hint, copy_signature, listing_arguments, needing_with
 from raftfs.common import paths
 from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
 from raftfs.common.redaction import redact_arguments, redact_keywords, secret_positions
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import add_method, earlier_name
+from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
-from raftfs.models import Bookmark, Entry
+from raftfs.models import Entry
+from raftfs.models.base import _Page
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -63,10 +77,13 @@ def blocking_method(
         relay = preparer.prepare(values, kwargs)
         method: Callable[..., Coroutine[Any, Any, T]] = call
         try:
-            return client._run_on_loop(lambda c: call_with_usage_hint(method, c, *values, **kwargs), relay)
+            result = client._run_on_loop(lambda c: call_with_usage_hint(method, c, *values, **kwargs), relay)
         except (AttributeError, TypeError) as error:
             blame_argument(error, call, args, kwargs)
             raise
+        if isinstance(result, _Page):
+            result._make_blocking(client._run_on_loop)
+        return result
 
     # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
@@ -116,6 +133,13 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     _is_copy = False
     _runtime: ClientRuntime | None = None
     _finalizer: Finalizer | None = None
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            from raftfs.common import name_hints  # kept out of a client's start-up
+
+            return name_hints.reject_or_delegate(Client, self, name, name_hints.CLIENT)
 
     def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
@@ -171,6 +195,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         runtime = self._get_runtime()
         return runtime.run(call(runtime.client), relay)
 
+    _blocking_method = staticmethod(blocking_method)  # for the methods of namespaces
+
     read = blocking_method(AsyncClient.read)
     stat = blocking_method(AsyncClient.stat)
     exists = blocking_method(AsyncClient.exists)
@@ -202,9 +228,14 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     glob = iterator_method(AsyncClient.glob)
     walk = iterator_method(AsyncClient.walk)
 
+    @listing_arguments
     @with_docstring_of(AsyncClient.watch)
     def _watch(
-        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
+        self,
+        path: StorePath = "/",
+        *,
+        since: StoreRevision | models.Bookmark | None = None,
+        timeout: float | None = None,
     ) -> Watch:
         return Watch(self._run_on_loop, self._get_runtime().client.watch(path, since=since, timeout=timeout))
 
@@ -244,7 +275,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         errors: str | None = ...,
         newline: str | None = ...,
         **options: Unpack[ReadOptions],
-    ) -> io.TextIOWrapper: ...
+    ) -> ReadableTextFile: ...
     @overload
     def _open(
         self,
@@ -284,15 +315,11 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     def _open_for_reading(
         self, path: StorePath, mode: FileMode, options: dict[str, Any]
-    ) -> ReadableFile | io.TextIOWrapper:
+    ) -> ReadableFile | ReadableTextFile:
         reader = self._run_on_loop(lambda c: c._reader_for(path, options))
         raw = RawReader(self._get_runtime, reader, str(path))
         file = ReadableFile(raw, max(mode.buffering, limits.CLIENT_SEEK_BYTES))
-        if mode.is_binary:
-            return file
-        text = io.TextIOWrapper(file, **mode.text_options)
-        text.mode = mode.name  # type: ignore[misc]
-        return text
+        return file if mode.is_binary else ReadableTextFile(file, mode)
 
     def _open_raw_writer(
         self, path: StorePath, mode: FileMode, seekable: bool | None, options: dict[str, Any]
@@ -316,6 +343,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         runtime = self._get_runtime()
         return RawWriter(self, runtime, writer, str(path), mode, seekable=seekable, keeps_copy=keeps_copy)
 
+    @needing_with("with fs.lease(name) as lease")
     @with_docstring_of(AsyncClient.lease)
     @contextmanager
     def lease(
@@ -337,21 +365,35 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
             if held._is_renewed_here:  # an interrupt came just outside of the block
                 runtime.thread.spawn(held._exit_in_background())
 
+    @needing_with("with fs.transaction() as tx")
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)
     def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
         self._get_runtime()  # a closed client fails before the block runs
         tx = Transaction()
+        tx._is_blocking = True
         try:
             yield tx
         finally:
             tx._end()
-        with adding_hints_to_errors(no_directory="pass parents=True to create it"):
-            self._run_on_loop(lambda c: c.commit(tx, lease=lease, timeout=timeout))
+        self._run_on_loop(lambda c: c._commit_block(tx, lease, timeout))
 
-
-for _call in CALLS:
-    add_method(EarlierBlockingNames, _call.client_name, blocking_method(_call.start), _call.namespace)
+    @listing_arguments
+    @with_docstring_of(AsyncClient.transact)
+    def transact(
+        self,
+        function: Callable[[api.transact.ReadingTransaction], T],
+        *,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> T:
+        api.transact.check_function(function)
+        relay = CallbackRelay()
+        run_function = relay.wrap(partial(api.transact.run_blocking_function, function, self._get_runtime().run))
+        attempt: api.transact.Attempt[T] = self._run_on_loop(
+            lambda c: api.transact.run_until_unchanged(c, run_function, lease, timeout), relay
+        )
+        return attempt.result()
 
 
 def _reset_after_fork() -> None:

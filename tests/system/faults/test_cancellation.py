@@ -27,6 +27,7 @@ from raftfs import AsyncClient, Slice, Transaction, UnfinishedUpload, limits
 from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.threads import CLIENT_THREADS
+from raftfs.common.lazy_imports import import_lazy_modules
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.thread_pool import SERVER_THREADS, ThreadPool
 from raftfs.copying import backup
@@ -359,6 +360,21 @@ async def write_in_transaction(fs: AsyncClient, path: str) -> None:
         tx.write(path, LARGE)
 
 
+async def write_after_reads(path: str, tx: raftfs.AsyncReadingTransaction) -> None:
+    assert not await tx.exists(path)
+    await tx.read("/tree/large", stop=10)
+    await tx.read_text("/tree/large", errors="replace")
+    await tx.read_with_stat("/tree/large")
+    tx.remove(path, missing_ok=True)
+    tx.write(path, LARGE)
+
+
+@covers("transact " + methods_of("AsyncReadingTransaction", "exists read read_text read_with_stat"))
+async def transaction_that_reads(trial: Trial) -> None:
+    await trial.cancel(lambda: trial.fs.transact(partial(write_after_reads, trial.path)))
+    await trial.assert_absent_or(LARGE)
+
+
 def transaction_that_puts(local: Path, path: str) -> Transaction:
     tx = Transaction()
     tx.put(local, path)
@@ -481,13 +497,13 @@ _ARGUMENTS: Final[dict[str, Any]] = {
 
 def client_operations() -> dict[str, Callable[[AsyncClient], Callable[..., Any]]]:
     """Return the name of each operation of the client, and a function that finds its method."""
-    in_namespaces = {one.client_name for one in CALLS}
+    import_lazy_modules()
     found: dict[str, Any] = {
         name: partial(lambda name, fs: getattr(fs, name), name)
         for name in asynchronous_methods(AsyncClient)
-        if name not in in_namespaces
+        if name not in CALLS
     }
-    for one in CALLS:
+    for one in CALLS.values():
         found[f"{one.namespace.__name__}.{one.function.__name__}"] = partial(partial, one.start)
     return found
 
