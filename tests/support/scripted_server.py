@@ -176,7 +176,8 @@ def content(data: bytes, *, etag: str = '"r5"', revision: int = 9, cut: int | No
     """Return a step that serves a file, with range support. ``cut`` closes the connection after that many bytes."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
-        headers = {"ETag": etag, "Raftfs-Revision": str(revision), "Content-Type": "application/octet-stream", **extra}
+        headers = {"ETag": etag, "Raftfs-Revision": str(revision), "Content-Type": "application/octet-stream"}
+        headers |= {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "1", **extra}
         start, stop, status = 0, len(data), 200
         if match := re.fullmatch(r"bytes=(\d+)-(\d*)", request.headers.get("Range", "")):
             start, stop, status = int(match[1]), min(len(data), int(match[2] or len(data)) + 1), 206

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, TypeVar
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.runtime import ClientRuntime
-from raftfs.client.blocking.standard_io import find_position, require_open
+from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
+from raftfs.models import Entry
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -20,7 +21,12 @@ T = TypeVar("T")
 
 
 class ReadableFile(io.BufferedReader):
-    """A file opened with "rb": an ``io.BufferedReader`` that also has ``chunks``."""
+    """A file opened with "rb": an ``io.BufferedReader`` that also has ``entry`` and ``chunks``."""
+
+    def __init__(self, raw: RawReader, buffer_size: int = io.DEFAULT_BUFFER_SIZE) -> None:
+        super().__init__(raw, buffer_size)
+        self.entry: Entry = raw.entry
+        """The entry of the version that is read. Its ``size`` is that of the whole file."""
 
     def chunks(self, size: int = limits.CLIENT_SEEK_BYTES) -> Iterator[bytes]:
         """Iterate over the rest of the file in pieces of ``size`` bytes, and close the file after the last one, which
@@ -29,6 +35,16 @@ class ReadableFile(io.BufferedReader):
         while chunk := self.read(size):
             yield chunk
         self.close()
+
+
+class ReadableTextFile(io.TextIOWrapper):
+    """A file opened with "r": an ``io.TextIOWrapper`` that also has ``entry``."""
+
+    def __init__(self, file: ReadableFile, mode: FileMode) -> None:
+        super().__init__(file, **mode.text_options)
+        self.mode = mode.name  # type: ignore[misc]
+        self.entry: Entry = file.entry
+        """The entry of the version that is read."""
 
 
 class RawReader(io.RawIOBase):
@@ -45,6 +61,7 @@ class RawReader(io.RawIOBase):
         self._position = reader.tell()
         self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
+        self.entry = reader.entry
 
     def _run(self, call: Callable[[], Awaitable[T]]) -> T:
         require_open(self)
@@ -62,7 +79,7 @@ class RawReader(io.RawIOBase):
         """Continue with new connections, as a forked child must."""
 
         async def reopen() -> AsyncReader:
-            return AsyncReader(runtime.client._transport, self._reader._pinned)
+            return AsyncReader(runtime.client._transport, self._reader._pinned, self.entry)
 
         reader = runtime.run(reopen())
         reader.size = self._reader.size

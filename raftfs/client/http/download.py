@@ -253,16 +253,17 @@ class Download:
 
 async def pin_file_version(
     transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None
-) -> PinnedVersion:
-    """Return the current version of a file, or the version that ``query`` selects. Raises IsADirectory."""
+) -> tuple[PinnedVersion, Entry]:
+    """Return the current version of a file, or the one that ``query`` selects, and its entry. Raises IsADirectory."""
     target = file_url_path(path)
 
-    async def consume(response: NodeResponse) -> PinnedVersion:
+    async def consume(response: NodeResponse) -> tuple[PinnedVersion, Entry]:
         if response.headers.get("Raftfs-Type") == "directory":
             raise IsADirectory(f"{paths.normalize(path)} is a directory")
         url = response_url(response)
         size = responses.parse_int_header(response.headers, "Content-Length", url)
-        return _version_from_headers(target, query, size, response.headers, url)
+        pinned = _version_from_headers(target, query, size, response.headers, url)
+        return pinned, responses.parse_entry(paths.normalize(path), response.headers, url)
 
     return await transport.send(Request("HEAD", target, query=query, timeout_s=timeout_s), consume)
 
@@ -371,8 +372,8 @@ async def _call_timeout(timeout_s: float) -> AsyncIterator[None]:
     except TimeoutError:
         if not scope.expired():
             raise
-        reason = f"; an attempt failed with: {reasons[0]}" if reasons else ""
-        raise DeadlineExceeded(f"the call timed out after {timeout_s:g} s{reason}") from None
+        reason = f"{reasons[0]}; " if reasons else ""
+        raise DeadlineExceeded(f"{reason}the call timed out after {timeout_s:g} s") from None
     finally:
         UNAVAILABLE_REASON.set(before)
 

@@ -18,6 +18,7 @@ from raftfs.client.api.file_objects.read_buffer import ReadBuffer
 from raftfs.client.http.download import Download, PinnedVersion
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.transport import Transport
+from raftfs.models import Entry
 
 _READAHEAD_GROWTH = 4  # factor by which the request size grows during sequential reads
 _DECODED_BYTES_MIN = 64 * 1024
@@ -27,7 +28,7 @@ class AsyncReader(OpenFile):
     """A file opened for reading bytes. ``async for`` iterates over its lines. A call that is cancelled or fails loses
     no data: the next one starts at the same position."""
 
-    def __init__(self, transport: Transport, pinned: PinnedVersion) -> None:
+    def __init__(self, transport: Transport, pinned: PinnedVersion, entry: Entry) -> None:
         self._transport = transport
         self._pinned = pinned
         self._buffer = ReadBuffer(b"\n")
@@ -35,9 +36,11 @@ class AsyncReader(OpenFile):
         self._download: AsyncGenerator[bytes, None] | None = None
         self._readahead = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
         self.size = pinned.size
-        """The size of the file in bytes."""
+        """The size of the file in bytes, or ``stop`` if that is less."""
+        self.entry = entry
+        """The entry of the version that is read. Its ``size`` is that of the whole file."""
         self.revision = pinned.revision
-        """The revision of the store at which the file is read."""
+        """The revision of the store at which the file is read. For ``if_match``, use ``entry.revision``."""
         self.closed = False
         self._holds = ReadHolds(transport)
         self._hold_version()
@@ -145,6 +148,11 @@ class AsyncTextReader(OpenFile):
         self._buffer = ReadBuffer("\n")
         decoder = codecs.getincrementaldecoder(encoding)(errors)
         self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
+
+    @property
+    def entry(self) -> Entry:
+        """The entry of the version that is read."""
+        return self._reader.entry
 
     async def read(self, size: int | None = -1) -> str:
         """Return up to ``size`` characters, or the remaining text if ``size`` is negative."""
