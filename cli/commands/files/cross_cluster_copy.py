@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from raftfs import limits
+from raftfs.client.api.exact_ranges import read_exactly
 from raftfs.errors import InvalidRequest, IsADirectory
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ async def copy_between_clusters(
     async def read(file: Entry) -> AsyncIterator[bytes]:
         for start in range(0, file.size, limits.CHUNK_BYTES):
             stop = min(start + limits.CHUNK_BYTES, file.size)
-            yield await origin.read(file.path, start=start, stop=stop, revision=revision)
+            yield await read_exactly(origin, file.path, start, stop, revision)
 
     with origin._new_holds() as holds:
         holds.add_all([entry.path for entry in entries], revision)

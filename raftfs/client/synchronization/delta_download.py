@@ -18,6 +18,7 @@ from blake3 import blake3
 
 from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
+from raftfs.client.api.exact_ranges import read_exactly
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.local.files import DownloadTarget, MayReplace, copy_permissions, default_file_mode
@@ -59,7 +60,7 @@ async def download_delta(
             nonlocal done
             start, digest, length = chunk
             if not await run_in_thread(_try_reuse_chunk, new, old, start, digest, length):
-                data = await client.read(entry.path, start=start, stop=start + length, revision=revision)
+                data = await read_exactly(client, entry.path, start, start + length, revision)
                 await run_in_thread(_write_at, new, data, start)
             done += length
             on_bytes(done)

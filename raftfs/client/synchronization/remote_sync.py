@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
+from raftfs.client.api.exact_ranges import read_exactly
 from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
@@ -59,7 +60,7 @@ class _RemoteFileRangeBody(SeekableBody):
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for at in range(start, self.size, limits.CHUNK_BYTES):
             begin, end = self._start + at, self._start + min(at + limits.CHUNK_BYTES, self.size)
-            yield await self._client.read(self._path, start=begin, stop=end, revision=self._revision)
+            yield await read_exactly(self._client, self._path, begin, end, self._revision)
 
 
 async def sync_remote(

@@ -30,7 +30,7 @@ async def test_written_data_and_metadata_are_read_back(fs: AsyncClient, folder: 
         assert await fs.read(f"{folder}/f", stop=size * 2) == data
     assert await fs.read(f"{folder}/f", start=0, stop=0) == b""
     with pytest.raises(errors.RangeNotSatisfiable):
-        await fs.read(f"{folder}/f", start=size, stop=size + 1)
+        await fs.read(f"{folder}/f", start=size + 1, stop=size + 2)
 
 
 @pytest.mark.parametrize(
