@@ -40,7 +40,9 @@ def _is_http_message(source: object) -> bool:
     return _has_sized_read(content) and hasattr(content, "at_eof")
 
 
-def _iter_file(source: object) -> AsyncIterator[bytes] | None:
+def iter_async_file(source: object) -> AsyncIterator[bytes] | None:
+    """Return the data of an asynchronous file, or None for any other object. It needs no event loop, but looks up
+    attributes, which may run the code of a blocking file."""
     if is_multipart_part(source):
         return _read_part(source)
     if _has_sized_read(source):
@@ -51,8 +53,8 @@ def _iter_file(source: object) -> AsyncIterator[bytes] | None:
 
 
 def iter_async_blocks(source: object) -> AsyncIterator[bytes] | None:
-    """Return the data of an asynchronous file or iterable, or None for any other object. Nothing is read yet."""
-    blocks = _iter_file(source)
+    """Like ``iter_async_file``, but also for an asynchronous iterable."""
+    blocks = iter_async_file(source)
     if blocks is None and isinstance(source, AsyncIterable):
         return aiter(source)
     return blocks
@@ -128,7 +130,7 @@ async def _resolve(result: Any) -> Any:
 
 def reject_async_file(name: str, file: object) -> None:
     """Raise TypeError if the argument ``name`` of a blocking call is an asynchronous file."""
-    if _iter_file(file) is not None or (is_async_target(file) and not isinstance(file, AsyncIterable)):
+    if iter_async_file(file) is not None or (is_async_target(file) and not isinstance(file, AsyncIterable)):
         raise async_source_error(name, file)
 
 

@@ -239,7 +239,10 @@ class Transaction:
         from raftfs.client import async_files  # kept out of a client's start-up
         from raftfs.client.http.async_copies import AsyncCopy
 
-        blocks = async_files.iter_async_blocks(data)
+        if isinstance(data, Iterable) or hasattr(data, "read"):  # if it supports both kinds of loops, copy it at once
+            blocks = async_files.iter_async_file(data)
+        else:
+            blocks = async_files.iter_async_blocks(data)
         if blocks is None:
             return None
         if self._is_blocking:

@@ -17,7 +17,7 @@ import stat as stat_flags
 import sys
 import zlib
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
 from tempfile import SpooledTemporaryFile
@@ -257,13 +257,9 @@ class StreamBody(Body):
 
 
 async def open_body(data: Source) -> Body:
-    """Like ``make_body``, but also for asynchronous data. It calls no blocking method on the event loop."""
-    if isinstance(data, (bytes, bytearray, memoryview, Body)):
+    """Like ``make_body``, but call no method of a blocking file or iterable on the event loop."""
+    if isinstance(data, (bytes, bytearray, memoryview, Body, AsyncIterable)):
         return make_body(data)
-    from raftfs.client.async_files import iter_async_blocks  # kept out of a client's start-up
-
-    if (blocks := iter_async_blocks(data)) is not None:
-        return StreamBody(blocks)
     return await run_callers_code(make_body, data)
 
 
@@ -274,6 +270,10 @@ def make_body(data: Source) -> Body:
         return source
     if isinstance(source, (bytes, bytearray, memoryview)):
         return BytesBody(source)
+    from raftfs.client.async_files import iter_async_blocks  # kept out of a client's start-up
+
+    if (stream := iter_async_blocks(source)) is not None:
+        return StreamBody(stream)
     blocks = iter_blocks(source)
     if not can_rewind(source):
         # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.

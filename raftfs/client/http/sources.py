@@ -80,7 +80,7 @@ def is_plain_file(file: object) -> bool:
 
 def measure_rest(file: IO[bytes]) -> int | None:
     """Return the number of bytes that a file reports after its position, or None if it cannot tell."""
-    if not can_rewind(file):
+    if inspect.iscoroutinefunction(getattr(file, "read", None)) or not can_rewind(file):
         return None
     start = file.tell()
     try:

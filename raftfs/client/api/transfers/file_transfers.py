@@ -111,7 +111,7 @@ class FileTransferMixin(StoreCalls):
                 await transfer.save_download_to_path(
                     download, local, tally.progress_callback_for_file(name), changed_ns, may_replace
                 )
-            elif is_async_target(local):
+            elif await run_callers_code(is_async_target, local):
                 await transfer.save_download_to_async_file(download, local, tally.progress_callback_for_file(name))
             else:
                 await transfer.save_download_to_file(
