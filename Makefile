@@ -123,7 +123,9 @@ lint:  ## formatting, lint, types, import rules and playbooks
 
 docs:  ## build the documentation into docs/_build/html
 	@$(ENVIRONMENT) docs
+	@echo 'raftfs: building the manual, which takes a few minutes the first time'
 	@$(BIN)/sphinx-build -q -W --keep-going -b html docs docs/_build/html
+	@echo 'raftfs: open $(CURDIR)/docs/_build/html/index.html'
 
 package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debian that this machine has
 	@$(ENVIRONMENT) package

@@ -24,5 +24,7 @@ nitpicky = True
 html_theme = "furo"
 html_title = f"raftfs {release}"
 html_show_sphinx = False
+html_static_path = ["_static"]
+html_css_files = ["manual.css"]
 pygments_style = "default"
 highlight_options = {"console": {"stripnl": False}}
