@@ -91,6 +91,20 @@ def test_page_writes_reads_uploads_and_watches(
     client.remove("/app", recursive=True)
 
 
+def test_watch_of_the_guide_starts_now_without_a_revision(browser: Browser, cluster: LocalCluster, token: str) -> None:
+    script = """
+        const events = watch(api, token, "/ticks");
+        let event;
+        const next = events.next().then((result) => { event = result.value; });
+        for (let tick = 0; !event && tick < 500; tick++) {  // until the watch has started
+            await Promise.race([next, fetch(`${api}/v1/files/ticks`, {method: "PUT", body: "", headers})]);
+        }
+        await events.return();
+        return event.changes[0].path;
+    """
+    assert run(browser, cluster.url, token, script) == "/ticks"
+
+
 def test_removed_origin_can_neither_read_nor_write(
     browser: Browser, cluster: LocalCluster, client: Client, token: str
 ) -> None:
