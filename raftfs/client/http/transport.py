@@ -175,7 +175,7 @@ class Transport:
 
     async def send_once(self, member_url: str, request: Request, consume: Consumer[T]) -> T:
         """Send a read to one member over HTTP, without affecting the route of other requests. Raises AttemptFailure."""
-        require_not_blocked(self.options.endpoints, is_write=False)
+        self._require_not_blocked(request)
         credentials = self.credentials.current()
         request = _limit_to_public_paths(request, credentials)
         deadline = self._start_deadline(request, asyncio.get_running_loop().time())
@@ -188,8 +188,7 @@ class Transport:
         return await Transport(self.channel, Credentials())._send(request, read_response, waiting)
 
     async def _send(self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
-        if not (waiting or request).is_renewal:  # a lease that the program holds must outlast a test
-            require_not_blocked(self.options.endpoints, is_write=request.mutation)
+        self._require_not_blocked(waiting or request)
         credentials = self.credentials.current()
         request = _limit_to_public_paths(request, credentials)
         loop = asyncio.get_running_loop()
@@ -258,6 +257,10 @@ class Transport:
             await asyncio.sleep(delay_s)
         late = DeadlineExceeded("the deadline passed before the request was sent")
         raise retries.final_error(last or AttemptFailure(late, NOT_SENT))
+
+    def _require_not_blocked(self, request: Request) -> None:
+        if not request.is_renewal:  # a lease that the program holds must outlast a test
+            require_not_blocked(self.options.endpoints, is_write=request.mutation)
 
     def _start_deadline(self, request: Request, now_s: float) -> CallDeadline:
         total_s = request.timeout_s
