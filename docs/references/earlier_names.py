@@ -13,6 +13,7 @@ from typing import Any
 
 import raftfs
 from raftfs.client.api.namespace import CALLS
+from raftfs.common.lazy_imports import import_lazy_modules
 from raftfs.compatibility import earlier_names
 from raftfs.compatibility.earlier_methods import NAMESPACE_NAMES
 
@@ -92,7 +93,7 @@ class _Stub:
         return f"{'async ' if is_async else ''}def {name}({parameters}) -> {ast.unparse(node.returns)}: ..."
 
     def callable_namespace(self, kind: str, name: str) -> str:
-        (method,) = (one for one in CALLS if one.client_name == name)
+        method = CALLS[name]
         namespace = method.namespace.__name__
         self.imports.add(f"from {method.namespace.__module__} import {namespace}")
         is_async = kind == "Async"
@@ -106,7 +107,7 @@ class _Stub:
         )
 
     def methods(self, client: type, names: set[str]) -> Iterator[str]:
-        implementations = {one.client_name: one.function for one in CALLS}
+        implementations = {name: one.function for name, one in CALLS.items()}
         for name in sorted(names):
             function = getattr(client, name)
             if inspect.ismethod(function):
@@ -140,6 +141,7 @@ def _import_statements(module: str) -> dict[str, str]:
 
 def render_stub() -> str:
     clients = {"Async": raftfs.AsyncClient, "Blocking": raftfs.Client}
+    import_lazy_modules()
     hidden = {name for name in earlier_names.HIDDEN_NAMES if not name.startswith("_")}
     shared = {name for name in hidden if inspect.ismethod(getattr(raftfs.AsyncClient, name))}
     stub = _Stub()

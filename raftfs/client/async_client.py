@@ -11,11 +11,12 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar, cast
 
 from raftfs import limits
 from raftfs.client import api
-from raftfs.client.api import transfers
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.omissions import Omissions, OnUnreadable, deferring_local_errors
 from raftfs.client.api.transfer import OnError, TreeSummary
+from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
+from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
 from raftfs.client.argument_types import (
     AsyncSender,
     AsyncSource,
@@ -101,7 +102,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
 
     async def transact(
         self,
-        function: Callable[[api.transact.AsyncReadingTransaction], Awaitable[T] | T],
+        function: Callable[[api.transact.AsyncReadingTransaction], Awaitable[T]],
         *,
         lease: HeldLease | None = None,
         timeout: float | None = None,
@@ -271,17 +272,17 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         """
         check_local_path("local", local)
         top = paths.normalize_target(remote, argument="remote")
-        tree = await transfers.tree_upload.scan_for_upload(self, Path(local), top)
+        tree = await tree_upload.scan_for_upload(self, Path(local), top)
         with deferring_local_errors(on_error) as report_error:
             for path, error in tree.rejected:
                 report_error(path, error)
             with progress_reporter(progress, top) as report:
-                await transfers.tree_upload.create_directories(self, tree.restricted_directories)
+                await tree_upload.create_directories(self, tree.restricted_directories)
                 if top != paths.ROOT:
                     await self.mkdir(top, parents=True, exist_ok=True)
                 sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
-                sent |= await transfers.tree_upload.upload_links(self, tree.links, ack, report_error, {})
-            transfers.tree_upload.warn_about_followed_links(tree.followed_links, sent)
+                sent |= await tree_upload.upload_links(self, tree.links, ack, report_error, {})
+            tree_upload.warn_about_followed_links(tree.followed_links, sent)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def get_tree(
@@ -310,10 +311,10 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         check_local_path("local", local)
         local = remote_spellings.require_local_destination(local)
         top = paths.normalize(remote, argument="remote")
-        target = transfers.tree_download.LocalTarget(local, top, Omissions(on_error))
+        target = LocalTarget(local, top, Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
         with self._new_holds() as holds:
-            return await transfers.tree_download.download_tree(
+            return await download_tree(
                 self, target, progress, concurrency, consistency, revision, holds
             )
 
@@ -321,7 +322,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
 def _open_upload_source(local: StrPath, remote: str) -> Body:
     body = open_local_body(local)
     if stored_links.is_created_link(Path(local)):
-        transfers.tree_upload.warn_about_followed_links([remote], [remote])
+        tree_upload.warn_about_followed_links([remote], [remote])
     return body
 
 

@@ -31,7 +31,6 @@ def add_method(base: type, name: str, function: Callable[..., Any], namespace: t
         setattr(base, name, _MethodAndNamespace(function, namespace))
     else:
         setattr(base, name, function)
-        HIDDEN_NAMES.add(name)
 
 
 def is_overridden(client: object, owner: type, name: str) -> bool:

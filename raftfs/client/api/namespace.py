@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
+from importlib import import_module
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Self, TypeVar, overload
 
 from pydantic import BaseModel
@@ -15,16 +16,16 @@ from raftfs.client.argument_types import blame_argument
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import Model, read_response
 from raftfs.common.redaction import redact_arguments, secret_positions
-from raftfs.compatibility.earlier_methods import add_method
-from raftfs.compatibility.earlier_names import EarlierAsyncNames, EarlierBlockingNames
+from raftfs.compatibility.earlier_methods import NAMESPACE_NAMES, add_method
+from raftfs.compatibility.earlier_names import HIDDEN_NAMES, EarlierAsyncNames, EarlierBlockingNames
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 
 C = TypeVar("C", covariant=True)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-CALLS: list[Call[..., Any]] = []
-"""The methods of all namespaces, from which the blocking client derives its own."""
+CALLS: dict[str, Call[..., Any]] = {}
+"""The methods of the namespaces that have been imported, by their names on the clients."""
 
 
 class Namespace(Generic[C]):
@@ -115,8 +116,9 @@ class Call(Generic[P, T]):
 
         self.namespace = namespace
         self.start = start  # unlike ``run``, it rejects wrong arguments before it is awaited
-        add_method(EarlierAsyncNames, self.client_name, run, namespace)
-        CALLS.append(self)
+        self.run = run
+        CALLS[self.client_name] = self
+        declare_method(self.client_name, namespace.__module__)
 
     @overload
     def __get__(self, namespace: None, owner: type) -> Self: ...
@@ -135,3 +137,39 @@ class Call(Generic[P, T]):
 def call(was: str | None = None) -> Callable[[Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]], Call[P, T]]:
     """Declare a method of a namespace. ``was``: the name that it had on the client in a release, if any."""
     return lambda function: Call(function, was)
+
+
+def declare_method(name: str, module: str) -> None:
+    """Give both clients the method ``name``, which a namespace in ``module`` implements, without importing that."""
+    if name not in NAMESPACE_NAMES:
+        HIDDEN_NAMES.add(name)
+    for base in (EarlierAsyncNames, EarlierBlockingNames):
+        if name not in vars(base):
+            setattr(base, name, _DeclaredMethod(base, name, module))
+
+
+class _DeclaredMethod:
+    """Replaces itself with the real method on first use. A blocking method evaluates its annotations, so creating all
+    of them in advance would import all models."""
+
+    def __init__(self, base: type, name: str, module: str) -> None:
+        self._base = base
+        self._name = name
+        self._module = module
+
+    def __get__(self, client: object, owner: Any) -> Any:
+        method = self._load()
+        function = method.run if self._base is EarlierAsyncNames else owner._blocking_method(method.start)
+        add_method(self._base, self._name, function, method.namespace)
+        return vars(self._base)[self._name].__get__(client, owner)
+
+    def _load(self) -> Call[..., Any]:
+        import_module(self._module)  # also waits for another thread that is in the middle of this import
+        return CALLS[self._name]
+
+    @property
+    def __wrapped__(self) -> Callable[..., Any]:
+        """From Python 3.12, ``Mock(spec=...)`` finds coroutine functions without calling ``__get__``."""
+        if self._base is not EarlierAsyncNames:
+            raise AttributeError("__wrapped__")
+        return self._load().run

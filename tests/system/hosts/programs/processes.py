@@ -5,6 +5,8 @@ import sys
 
 import workload
 
+from raftfs.common.lazy_imports import import_lazy_modules
+
 if __name__ == "__main__":
     multiprocessing.freeze_support()
     with multiprocessing.get_context(sys.argv[1]).Pool(1) as pool:
@@ -12,3 +14,4 @@ if __name__ == "__main__":
         pool.close()
         pool.join()
     print(workload.run())
+    import_lazy_modules()  # a frozen application must contain all of them

@@ -30,6 +30,7 @@ def run(_=None):
 def use(fs):
     folder = f"/{uuid.uuid4()}"
     fs.mkdir(folder)
+    assert fs.admin.cluster.status().members  # a namespace that is imported on first use
     with fs.watch(folder) as events, fs.lease(folder, ttl_s=120) as lease:
         fs.write(f"{folder}/streamed", iter(BLOCKS), lease=lease)
         with fs.transaction(lease=lease) as tx:
@@ -53,6 +54,7 @@ async def run_async():
 async def use_async(fs):
     folder = f"/{uuid.uuid4()}"
     await fs.mkdir(folder)
+    assert (await fs.admin.cluster.status()).members
     async with fs.watch(folder) as events, fs.lease(folder, ttl_s=120) as lease:
         await fs.write(f"{folder}/streamed", iter(BLOCKS), lease=lease)
         async with fs.transaction(lease=lease) as tx:
