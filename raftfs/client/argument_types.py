@@ -36,7 +36,7 @@ class HttpMessage(Protocol):
     """A request or response of aiohttp."""
 
     @property
-    def content(self) -> AsyncBinaryReader: ...
+    def content(self) -> Any: ...  # a stream, behind a descriptor that pyright does not match with a property
 
     def read(self) -> Awaitable[bytes]: ...
 

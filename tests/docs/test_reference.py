@@ -16,7 +16,7 @@ from raftfs import config, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.file_objects.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions
-from raftfs.client.argument_types import BinaryReader, BinaryWriter
+from raftfs.client.argument_types import AsyncBinaryReader, AsyncSender, BinaryReader, BinaryWriter, HttpMessage
 from raftfs.client.blocking.client import ReadWriteMode, ReadWriteTextMode
 from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
@@ -76,6 +76,9 @@ def test_each_public_name_is_in_the_python_reference() -> None:
 UNEXPORTED_TYPES = {
     BinaryReader,  # protocols, which any binary file satisfies
     BinaryWriter,
+    AsyncBinaryReader,
+    AsyncSender,
+    HttpMessage,
     Body,
     SeekableBody,  # internal wrappers of the data that is passed to calls
     raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors

@@ -155,7 +155,7 @@ class FileOperationsMixin(ListingMixin):
                 )
                 return await download.read_all(), entry
 
-    async def write(
+    async def _write(
         self,
         path: StorePath,
         data: Source,
@@ -211,6 +211,8 @@ class FileOperationsMixin(ListingMixin):
             return await self._send_write_request(
                 "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock, write=write
             )
+
+    write = extended_method(_write)
 
     async def write_text(
         self,
@@ -384,7 +386,7 @@ class FileOperationsMixin(ListingMixin):
         if not is_directory:
             raise error_for_path(NotADirectory(f"{parent} is a file", outcome="not_applied"), path)
 
-    async def append(
+    async def _append(
         self,
         path: StorePath,
         data: Source,
@@ -411,6 +413,8 @@ class FileOperationsMixin(ListingMixin):
         if offset is not None:
             headers["Raftfs-Offset"] = encoding.format_integer("offset", offset)
         return await self._send_write_request("PATCH", path, data, headers, parents, ack, checksum, timeout)
+
+    append = extended_method(_append)
 
     async def mkdir(
         self,
