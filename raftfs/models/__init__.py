@@ -44,10 +44,7 @@ if TYPE_CHECKING:
     from raftfs.models.cluster import Damage as Damage
     from raftfs.models.cluster import DiskReport as DiskReport
     from raftfs.models.cluster import FormatRange as FormatRange
-    from raftfs.models.cluster import LeaderRef as LeaderRef
-    from raftfs.models.cluster import LeaderStatus as LeaderStatus
     from raftfs.models.cluster import Member as Member
-    from raftfs.models.cluster import MemberAddress as MemberAddress
     from raftfs.models.cluster import MemberList as MemberList
     from raftfs.models.cluster import MemberRequest as MemberRequest
     from raftfs.models.cluster import MoveMemberRequest as MoveMemberRequest
@@ -89,6 +86,9 @@ if TYPE_CHECKING:
     from raftfs.models.history import VersionList as VersionList
     from raftfs.models.history import VersionTagsRequest as VersionTagsRequest
     from raftfs.models.history import WatchEvent as WatchEvent
+    from raftfs.models.leader import LeaderRef as LeaderRef
+    from raftfs.models.leader import LeaderStatus as LeaderStatus
+    from raftfs.models.leader import MemberAddress as MemberAddress
     from raftfs.models.locking import DelegatedLock as DelegatedLock
     from raftfs.models.locking import DelegationEntry as DelegationEntry
     from raftfs.models.locking import DelegationList as DelegationList
@@ -140,9 +140,9 @@ _LAZY = LazyPackage(
         """,
         "base": "REVISION_MAX Consistency Problem",
         "cluster": """
-            CertificateReport Check ClusterStatus Damage DiskReport FormatRange LeaderRef LeaderStatus Member
-            MemberAddress MemberList MemberRequest MoveMemberRequest NewLeader NodeReport ReaderReport Role
-            ScrubReport ScrubReports TrafficReport TransferRequest
+            CertificateReport Check ClusterStatus Damage DiskReport FormatRange Member MemberList MemberRequest
+            MoveMemberRequest NewLeader NodeReport ReaderReport Role ScrubReport ScrubReports TrafficReport
+            TransferRequest
         """,
         "files": """
             Author CopyRequest Entry EntryList EntryType ExportEntry ExportPage MetadataPatch MoveRequest ObjectLock
@@ -152,6 +152,7 @@ _LAZY = LazyPackage(
             Bookmark Change ForgetRequest Forgotten PrunedHistory Removal SnapshotEntry SnapshotList SnapshotRequest
             UndeleteRequest Version VersionList VersionTagsRequest WatchEvent
         """,
+        "leader": "LeaderRef LeaderStatus MemberAddress",
         "locking": """
             DelegatedLock DelegationEntry DelegationList DelegationRequest DelegationReturn LeaseEntry LeaseList
             LeaseRenewal LeaseRequest LeaseTurn LockEntry LockList LockRequest

@@ -9,16 +9,12 @@ from pydantic import Field
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import describe_duration
 from raftfs.models.base import _Request, _Response
+from raftfs.models.leader import LeaderRef as LeaderRef
+from raftfs.models.leader import LeaderStatus as LeaderStatus  # earlier releases defined these here
+from raftfs.models.leader import MemberAddress as MemberAddress
 from raftfs.models.placement import WitnessReport
 
 Role = Literal["leader", "follower", "learner"]
-
-
-class LeaderRef(_Response):
-    """The leader's node ID and the URL of its HTTP API."""
-
-    id: str
-    url: str
 
 
 class FormatRange(_Response):
@@ -309,35 +305,6 @@ class ClusterStatus(_Response):
     identity: str | None = None
     witness: WitnessReport | None = None
     readers: list[ReaderReport] = []
-
-
-class MemberAddress(_Response):
-    """A member's ID and the URL of its HTTP API."""
-
-    id: str
-    url: str
-
-
-class LeaderStatus(_Response):
-    """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
-    meaning as in ``ClusterStatus``.
-
-    Gateways find the member on their machine by three fields, which a forwarded response omits:
-
-    - ``is_local``: the request came from the node's own address, or from loopback.
-    - ``kernel_id``: the same for all containers on the node's machine, or null if it is unknown.
-    - ``serves_downloads``: the node is ready, is one of several voters, is not the witness, and lacks no chunks.
-    """
-
-    cluster_id: str
-    leader: LeaderRef | None
-    term: int
-    node: str
-    members: list[MemberAddress]
-    identity: str | None = None
-    is_local: bool = False
-    kernel_id: str | None = None
-    serves_downloads: bool = False
 
 
 class NewLeader(_Response):

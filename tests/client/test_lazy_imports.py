@@ -31,8 +31,21 @@ print(*(name for name in sys.modules if name.startswith("raftfs")))
 """
     modules = run(script, server_url)
     models = {name.removeprefix("raftfs.models.") for name in modules if name.startswith("raftfs.models.")}
-    assert models == {"base", "files", "validation"}
+    assert models == {"base", "files", "leader", "validation"}
     assert len(modules) <= MODULES_MAX
+
+
+def test_discovery_of_the_members_imports_nothing_of_raftfs(server_url: str) -> None:
+    """It runs in the background, perhaps while the program holds the import lock or has no file descriptor left."""
+    script = """
+import sys, raftfs
+with raftfs.connect(sys.argv[1]) as fs:
+    before = set(sys.modules)
+    for _ in range(100):
+        fs.stat("/")
+print(*(name for name in sys.modules.keys() - before if name.startswith("raftfs")))
+"""
+    assert run(script, server_url) == []
 
 
 def test_clients_have_all_methods_before_their_namespaces_are_imported() -> None:

@@ -14,4 +14,6 @@ if TYPE_CHECKING:
     from raftfs.client.api import transact as transact
     from raftfs.client.api import trash as trash
 else:
-    __getattr__ = LazyPackage(__name__, ["admin", "auth", "shares", "transact", "trash"]).load
+    # Modules of this package import these in their functions, because naming the package would be an import cycle.
+    _HELPERS = ["conflict_retries", "directory_targets", "optional_removals", "transaction_errors"]
+    __getattr__ = LazyPackage(__name__, ["admin", "auth", "shares", "transact", "trash", *_HELPERS]).load

@@ -22,7 +22,7 @@ from weakref import WeakSet
 import aiohttp
 from yarl import URL
 
-from raftfs import limits, models
+from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.client.http.routing.cluster_load import ClusterLoad
 from raftfs.client.http.routing.endpoints import DirectRouter
@@ -39,6 +39,7 @@ from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.errors import ConfigError
+from raftfs.models import LeaderStatus
 
 
 @dataclass(frozen=True)
@@ -132,7 +133,7 @@ class Channel:
         if not self._closed and URL(endpoint).path == "/":
             self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
 
-    async def _query_leader(self, url: str) -> models.LeaderStatus | None:
+    async def _query_leader(self, url: str) -> LeaderStatus | None:
         """Query a server for the leader. No token is sent, because the URL may belong to another server. The query
         bypasses the connection limit, because under load it would time out in that queue."""
         timeout_s = min(self.load.adjusted_timeout_s(limits.CLIENT_LOOK_S_MAX), limits.CLIENT_LOOK_LOADED_S_MAX)

@@ -17,7 +17,7 @@ from typing import Final, Literal, TypeAlias
 
 from yarl import URL
 
-from raftfs import limits, models
+from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.request import Request
@@ -27,8 +27,9 @@ from raftfs.common.backoff import Backoff
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.protocol.routes import Delivery
 from raftfs.errors import BadAnswer, ConfigError
+from raftfs.models import LeaderStatus, MemberAddress
 
-LeaderQuery: TypeAlias = "Callable[[str], Awaitable[models.LeaderStatus | None]]"
+LeaderQuery = Callable[[str], Awaitable[LeaderStatus | None]]
 """Queries the server at a URL for the leader. Returns None if the server does not respond."""
 
 UrlKind: TypeAlias = Literal["root", "below", "other"]
@@ -42,7 +43,7 @@ async def classify_endpoint_response(response: NodeResponse) -> UrlKind:
     body = await responses.read_response(response)
     if response.status == 200:
         try:
-            responses.parse_model(models.LeaderStatus, body, str(response.url))
+            responses.parse_model(LeaderStatus, body, str(response.url))
         except BadAnswer:
             pass
         else:
@@ -181,7 +182,7 @@ class DirectRouter:
                 return None  # the members may work although the endpoint does not
             if status is None or status.leader is None or not status.members:
                 return self._clear_routes_and_back_off()
-            leader = models.MemberAddress(id=status.leader.id, url=status.leader.url)
+            leader = MemberAddress(id=status.leader.id, url=status.leader.url)
             leader_url = leader.url.rstrip("/")
             # An endpoint that is a node serves stale reads itself, and all reads if it is the only endpoint.
             is_node = any(member.url.rstrip("/") == endpoint for member in status.members)
@@ -198,12 +199,12 @@ class DirectRouter:
             self._is_discovering = False
 
     async def _measure_usable_members(
-        self, status: models.LeaderStatus, leader: models.MemberAddress, followers: list[models.MemberAddress]
+        self, status: LeaderStatus, leader: MemberAddress, followers: list[MemberAddress]
     ) -> dict[str, float]:
         """Return the round-trip time in seconds of each usable member, by URL."""
         round_trips_s = {}
 
-        async def measure(member: models.MemberAddress) -> None:
+        async def measure(member: MemberAddress) -> None:
             sent_s = time.monotonic()  # uvloop's clock counts whole milliseconds
             if await self._is_member_url_usable(status, member, must_lead=member is leader):
                 round_trips_s[member.url.rstrip("/")] = time.monotonic() - sent_s
@@ -211,9 +212,7 @@ class DirectRouter:
         await asyncio.gather(*map(measure, [leader, *followers]))
         return round_trips_s
 
-    async def _is_member_url_usable(
-        self, status: models.LeaderStatus, member: models.MemberAddress, *, must_lead: bool
-    ) -> bool:
+    async def _is_member_url_usable(self, status: LeaderStatus, member: MemberAddress, *, must_lead: bool) -> bool:
         """Return True if ``member`` responds at its URL, and that URL is at least as secure as the endpoints."""
         secure = any(endpoint.startswith("https://") for endpoint in self._options.endpoints)
         if secure and not member.url.startswith("https://"):

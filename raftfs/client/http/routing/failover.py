@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from raftfs import limits, models
+from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.routing.endpoints import LEADER_REQUEST
 from raftfs.client.http.routing.known_members import KnownMembers, shared_known_members
@@ -21,6 +21,7 @@ from raftfs.common.contexts import fresh_context
 from raftfs.common.outgoing.liveness import PROBE_TARGET
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse
 from raftfs.errors import RaftfsError
+from raftfs.models import LeaderStatus
 
 AnonymousGet: TypeAlias = Callable[[str, str], Awaitable[NodeResponse]]
 """Sends a GET for a target (the second argument) to a server, without a token or a retry."""
@@ -118,7 +119,7 @@ class Failover:
         members = self.members
         members.surveyed_s = time.monotonic()
         queried: set[str] = set()
-        statuses: dict[str, models.LeaderStatus] = {}
+        statuses: dict[str, LeaderStatus] = {}
         for _ in range(2):
             if not (urls := [url for url in members.urls_to_query if url not in queried]):
                 return
@@ -128,10 +129,10 @@ class Failover:
                     statuses[url] = status
             members.update(statuses)
 
-    async def query_leader(self, url: str, timeout_s: float | None = None) -> models.LeaderStatus | None:
+    async def query_leader(self, url: str, timeout_s: float | None = None) -> LeaderStatus | None:
         body = await self._fetch(url, LEADER_REQUEST.target, timeout_s)
         try:
-            return None if body is None else responses.parse_model(models.LeaderStatus, body, url)
+            return None if body is None else responses.parse_model(LeaderStatus, body, url)
         except RaftfsError:
             return None
 

@@ -16,10 +16,11 @@ from weakref import WeakValueDictionary
 
 from yarl import URL
 
-from raftfs import limits, models
+from raftfs import limits
 from raftfs.client.options import Options
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.outgoing.local_member import LocalMember
+from raftfs.models import LeaderStatus
 
 
 class KnownMembers:
@@ -57,13 +58,13 @@ class KnownMembers:
     def local_member_url(self) -> str | None:
         return self.local_member.url(self._term)
 
-    def is_unchanged(self, status: models.LeaderStatus | None) -> bool:
+    def is_unchanged(self, status: LeaderStatus | None) -> bool:
         """Return True if ``status``, the response at ``leader_url``, shows the same leader and members."""
         if status is None or not self._is_same_cluster(status):
             return False
         return _is_from_leader(status) and self._usable_members(status) == self._members
 
-    def update(self, statuses: Mapping[str, models.LeaderStatus]) -> None:
+    def update(self, statuses: Mapping[str, LeaderStatus]) -> None:
         """Learn from the responses, by URL, to a query of all ``urls_to_query``."""
         self._follow_endpoints_to_their_cluster(statuses)
         trusted = {url: status for url, status in statuses.items() if self._is_trusted(url, status)}
@@ -86,7 +87,7 @@ class KnownMembers:
         if self.fallback not in self.urls:
             self.fallback = None
 
-    def _follow_endpoints_to_their_cluster(self, statuses: Mapping[str, models.LeaderStatus]) -> None:
+    def _follow_endpoints_to_their_cluster(self, statuses: Mapping[str, LeaderStatus]) -> None:
         """Start over if the endpoints lead to another cluster, for example after a restore. The address of a removed
         member may have been reused, so it counts only if nothing is left of the known cluster."""
         has_contact = any(self._is_trusted(url, status) for url, status in statuses.items())
@@ -102,7 +103,7 @@ class KnownMembers:
                 return
         self.is_behind_proxy = len(responses) == len(self.endpoints)
 
-    def _update_members(self, trusted: Mapping[str, models.LeaderStatus]) -> None:
+    def _update_members(self, trusted: Mapping[str, LeaderStatus]) -> None:
         """Only the leader's list removes members, because any other node may have been removed without knowing."""
         self._term = max([self._term, *(status.term for status in trusted.values())])
         members = dict(self._members)
@@ -121,17 +122,17 @@ class KnownMembers:
         self._retired = former.difference(members)
         self._members = members
 
-    def _is_same_cluster(self, status: models.LeaderStatus) -> bool:
+    def _is_same_cluster(self, status: LeaderStatus) -> bool:
         return status.cluster_id == self._cluster_id and self._identity in (None, status.identity)
 
-    def _is_other_cluster(self, status: models.LeaderStatus) -> bool:
+    def _is_other_cluster(self, status: LeaderStatus) -> bool:
         """A node without data has no identity yet, so it is neither the same cluster nor another one."""
         return status.cluster_id != self._cluster_id or len({self._identity, status.identity} - {None}) > 1
 
-    def _is_trusted(self, url: str, status: models.LeaderStatus) -> bool:
+    def _is_trusted(self, url: str, status: LeaderStatus) -> bool:
         return self._is_same_cluster(status) and (url in self.endpoints or self._members.get(url) == status.node)
 
-    def _usable_members(self, status: models.LeaderStatus) -> dict[str, str]:
+    def _usable_members(self, status: LeaderStatus) -> dict[str, str]:
         """Return the IDs, by URL, of the members whose URL is at least as secure as every endpoint."""
         needs_tls = any(endpoint.startswith("https://") for endpoint in self.endpoints)
         allows_cleartext = all(map(in_the_clear, self.endpoints))
@@ -149,7 +150,7 @@ class KnownMembers:
         return members
 
 
-def _is_from_leader(status: models.LeaderStatus) -> bool:
+def _is_from_leader(status: LeaderStatus) -> bool:
     return status.leader is not None and status.leader.id == status.node
 
 
