@@ -94,7 +94,8 @@ class ReadSet:
             self.unreadable_path = path
             raise
         except Forbidden:
-            if await self._is_readable_now(path, read):  # the caller lacks the permission for earlier versions
+            # The caller may lack only the permission for earlier versions.
+            if self._revision is not None and await self._is_readable_now(path, read):
                 self.unreadable_path = path
             raise
         except (DeadlineExceeded, Unavailable) as error:

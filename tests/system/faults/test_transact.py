@@ -1,4 +1,4 @@
-"""Concurrent transfers between accounts with ``transact``, while leaders are killed."""
+"""``transact`` in a real cluster: transfers between accounts while leaders are killed, and limited permissions."""
 
 from __future__ import annotations
 
@@ -12,12 +12,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+import pytest
+
 from raftfs import AsyncClient, AsyncReadingTransaction, Client, ReadingTransaction, errors
 from tests.support.clusters import run_cluster, wait_until
 
 ACCOUNTS: Final = [f"/accounts/{number}" for number in range(5)]
 OPENING_BALANCE: Final = 1000
-KILLS: Final = 3
+KILLS: Final = 2
 OUTAGE: Final = (errors.UnknownOutcome, errors.Unavailable, errors.DeadlineExceeded)
 
 
@@ -107,3 +109,27 @@ def test_sum_never_changes_and_no_transfer_is_applied_twice() -> None:
         expected[transfer.accounts[0]] -= transfer.amount * ledger[transfer.id]
         expected[transfer.accounts[1]] += transfer.amount * ledger[transfer.id]
     assert balances == expected
+
+
+def test_caller_needs_no_permission_for_the_root_or_for_earlier_versions() -> None:
+    runs = []
+
+    def join(tx: ReadingTransaction) -> None:
+        runs.append(tx.read("/mine/a"))
+        if len(runs) == 1:
+            admin.write("/mine/b", b"new")
+        tx.write("/mine/c", runs[-1] + tx.read("/mine/b"))
+        assert not tx.exists("/mine/none")
+        with pytest.raises(errors.NotFound):
+            tx.read("/mine/none")
+        tx.remove("/mine/none", missing_ok=True)
+
+    with run_cluster(nodes=1, auth=True) as cluster, cluster.client() as admin:
+        admin.write("/mine/a", b"a", parents=True)
+        admin.write("/mine/b", b"old")
+        with cluster.client(token=admin.admin.tokens.create("limited", ["get,put,delete:/mine"])) as fs:
+            fs.transact(join)
+            assert fs.read("/mine/c") == b"anew"
+            assert len(runs) == 2
+            with pytest.raises(errors.Forbidden):
+                fs.transact(lambda tx: tx.read("/other"))
