@@ -1,4 +1,4 @@
-"""The Debian package on three machines: install a cluster as in docs/getting-started/install.md, upgrade, remove."""
+"""The Debian package on three machines: install a cluster from its example files, upgrade, remove."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def check_restart_policy(machine, built):
 
 
 def configure(machines):
-    """Follow docs/getting-started/install.md, up to the start of the services."""
+    """Install the certificates and the example configuration of the package."""
     names = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": FRONTEND}
     issue = [f"raftfs certs issue certs {name} --host {machines[at].address}" for name, at in names.items()]
     machines["n1"].run("\n".join(["set -e", "cd /srv", "raftfs certs ca certs", *issue]))

@@ -68,8 +68,11 @@ def test_command_of_the_unit_reports_readiness_reloads_and_stops(tmp_path: Path)
         systemd.bind(f"\0raftfs-test-{api_port}")
         systemd.settimeout(WAIT_S_MAX)
         environment |= {"RAFTFS_S3_SECRET": SECRET, "NOTIFY_SOCKET": f"@raftfs-test-{api_port}"}
+        environment["WATCHDOG_USEC"] = str(int(settings["WatchdogSec"]) * 1_000_000)
         with background_process(command, env=environment, cwd="/", stdin=subprocess.DEVNULL) as server:
             while b"READY=1" not in systemd.recv(4096):
+                pass
+            while b"WATCHDOG=1" not in systemd.recv(4096):
                 pass
             s3 = boto3.client(
                 "s3",
