@@ -7,6 +7,8 @@ from collections.abc import Sequence
 
 from bench.results import RAFTFS, Machine, Result, Row
 
+_COUNT_UNITS = ("", "connections", "elections", "transfers")
+
 
 def render(result: Result) -> str:
     """Return a table of the main values, a table of latency and CPU time if they were measured, and the command."""
@@ -56,7 +58,12 @@ def render_upload_ceiling(result: Result) -> str | None:
     for name, row in result.rows.items():
         loop_ms = row.median(RAFTFS, "leader_loop_ms")
         if loop_ms and row.unit == "MB/s" and "upload" in name:
-            header = ["workload", "CPU", "CPU time of the leader's event loop per MB", "estimated ceiling per cluster"]
+            header = [
+                "workload, with TLS",
+                "CPU",
+                "CPU time of the leader's event loop per MB",
+                "estimated ceiling per cluster",
+            ]
             return table(header, [[name, result.machine.cpu, *_cost_and_bound(loop_ms, row.unit)]])
     return None
 
@@ -137,6 +144,8 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def quantity(value: float | None, unit: str) -> str:
     if value is None:
         return ""
+    if unit in _COUNT_UNITS and value == int(value):
+        return f"{value:,.0f} {unit}".rstrip()
     return f"{number(value)}{'' if unit in ('', '/s') else ' '}{unit}"
 
 

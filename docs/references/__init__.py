@@ -93,6 +93,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "summary of results": performance.render_summary,
     "busiest processes": performance.render_busiest,
     "upload ceiling": performance.render_upload_ceiling,
+    "costs of many files": performance.render_costs_of_many_files,
     "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,
     "machines at scale": performance.render_machines_at_scale,

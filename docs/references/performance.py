@@ -9,14 +9,10 @@ from bench import chart, results, sets, tables
 
 RESULTS = Path(__file__).parents[1] / "performance"
 _CHART_TITLE = "S3 throughput (longer is faster; each workload is scaled to its fastest system)"
-_HEADLINE_WORKLOADS = (
-    "`rclone copy`, upload",
-    "`rclone copy`, download",
-    "`mc mirror`, upload",
-    "`mc rm -r`",
-    "boto3: put 4 KiB under a new prefix",
-    "boto3: get 4 KiB",
-)
+_HEADLINE_WORKLOADS = ("`rclone copy`, upload", "`rclone copy`, download", "`mc rm -r`")
+"""The table adds the worst workload with and without TLS, and should have at most five rows."""
+_MEASURED_FILES = 1_000_000
+_EXTRAPOLATED_FILES = 50_000_000
 _SUMMARY_WORKLOADS = {
     "Concurrent S3 puts of 4 KiB": ("s3", "Put 4 KiB", "MinIO"),
     "Concurrent S3 gets of 4 KiB": ("s3", "Get 4 KiB", "MinIO"),
@@ -58,6 +54,25 @@ def render_upload_ceiling() -> str:
     result = results.load(RESULTS, "s3_clients_tls")
     table = tables.render_upload_ceiling(result) if result else None
     return table or "No results are published."
+
+
+def render_costs_of_many_files() -> str:
+    """Return the costs that grow with the number of files, for the largest measured store and a far larger one."""
+    result = results.load(RESULTS, "scale")
+    if result is None:
+        return "No results are published."
+    costs = (  # label, row with the cost per file, unit, and how many of the row's units that is
+        ("State database", "State database, per file", "GB", 1e9),
+        ("Replacing a member", "Replacing a member, elapsed time per file", "hours", 3_600_000),
+        ("First backup, CPU time", "First backup, CPU time per file", "hours", 3_600_000),
+    )
+    sizes = (_MEASURED_FILES, _EXTRAPOLATED_FILES)
+    rows = []
+    for label, workload, unit, divisor in costs:
+        per_file = result.rows[workload].median(f"{_MEASURED_FILES:,} files")
+        assert per_file is not None
+        rows.append([label, *(tables.quantity(per_file * files / divisor, unit) for files in sizes)])
+    return tables.table(["cost", *(f"{files:,} files" for files in sizes)], rows)
 
 
 def render_busiest() -> str:
