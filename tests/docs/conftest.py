@@ -22,7 +22,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from subprocess import PIPE
@@ -235,6 +235,16 @@ class ExampleRunner:
                 self.run_command(block.text, "...", f"{name}:{block.line}")
             elif block.language == "python":
                 self._run_python_block(block, name)
+
+    @contextmanager
+    def make_run(self) -> Iterator[None]:
+        """Run the command of ``make run``, whose cluster the README's examples use, as in another terminal."""
+        self.run_command("raftfs dev up > make-run.log 2>&1 & make_run=$!", "", "make run")
+        try:
+            self.run_command("until grep -qs Ctrl-C make-run.log; do sleep 0.1; done", "", "make run")
+            yield
+        finally:
+            self.run_command("kill $make_run; wait $make_run", "", "make run")
 
     def run_command(self, command: str, expected: str, where: str) -> None:
         output, code = self._shell.run(self._to_real_ports(command))

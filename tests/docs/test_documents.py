@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from typing import Any
 
 import boto3
@@ -127,6 +127,12 @@ REQUIREMENTS = {
     "docs/how-to/s3.md": (require_aws,),
 }
 
+SERVERS: dict[str, Callable[[ExampleRunner], AbstractContextManager[object]]] = {
+    "README.md": ExampleRunner.make_run,
+    "docs/migrate.md": minio_with_buckets,
+}
+"""What must be running while the examples of a page run."""
+
 
 @pytest.fixture(scope="class")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
@@ -139,7 +145,7 @@ def run_page(name: str, reader: ExampleRunner) -> None:
     for require in REQUIREMENTS.get(name, ()):
         require()
     try:
-        with minio_with_buckets(reader) if name == "docs/migrate.md" else nullcontext():
+        with SERVERS.get(name, nullcontext)(reader):
             reader.run((ROOT / name).read_text(encoding="utf-8"), name)
     except ExampleFailed:
         unmount_below(reader.folder)

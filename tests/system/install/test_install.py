@@ -1,4 +1,4 @@
-"""Installs raftfs as the README says: from a git URL into an empty environment."""
+"""Installs raftfs as the manual says: from a git URL into an empty environment."""
 
 from __future__ import annotations
 

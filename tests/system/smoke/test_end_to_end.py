@@ -19,7 +19,8 @@ LARGE = random.Random(1).randbytes(5_600_000)  # two chunks
 
 def test_readme_tour_then_failover_and_restart(examples: Callable[..., ExampleRunner]) -> None:
     reader = examples()
-    reader.run(README.read_text(encoding="utf-8"), "README.md")
+    with reader.make_run():
+        reader.run(README.read_text(encoding="utf-8"), "README.md")
 
     cluster = LocalCluster.open(reader.folder / CLUSTER)
     cluster.up()
