@@ -49,6 +49,8 @@ def test_both_clients_have_the_same_calls() -> None:
             facade.pop("newline")
             facade.pop("seekable")
             facade["mode"] = facade["mode"].replace(annotation=original["mode"].annotation)  # it adds "w+b"
+        if name == "transact":  # its function gets another kind of transaction
+            facade["function"] = facade["function"].replace(annotation=original["function"].annotation)
         assert list(facade.values()) == list(original.values()), name
         paths = {original[each].annotation for each in ("path", "source", "target", "remote") if each in original}
         assert paths <= {StorePath, StorePath | None}, f"{name} takes a PurePosixPath, too"
@@ -62,7 +64,9 @@ def test_client_methods_support_pickling_and_introspection() -> None:
         asynchronous = getattr(AsyncClient, name)
         assert pickle.loads(pickle.dumps(call)) == call, f"{name} goes to other processes"
         assert not inspect.iscoroutinefunction(inspect.unwrap(call)), f"frameworks would await what {name} returns"
-        if inspect.iscoroutinefunction(asynchronous):
+        if name == "transact":
+            assert typing.get_type_hints(call).keys() == typing.get_type_hints(asynchronous).keys()
+        elif inspect.iscoroutinefunction(asynchronous):
             assert typing.get_type_hints(call) == typing.get_type_hints(asynchronous), name
 
 
