@@ -129,9 +129,17 @@ async def _resolve(result: Any) -> Any:
 
 
 def reject_async_file(name: str, file: object) -> None:
-    """Raise TypeError if the argument ``name`` of a blocking call is an asynchronous file."""
-    if iter_async_file(file) is not None or (is_async_target(file) and not isinstance(file, AsyncIterable)):
+    """Raise TypeError if the argument ``name`` of a blocking call is an asynchronous file. An asynchronous iterable
+    that can run on the client's own event loop, such as a file of anyio, is accepted."""
+    if isinstance(file, AsyncIterable) and not _is_bound_to_event_loop(file):
+        return
+    if iter_async_file(file) is not None or is_async_target(file):
         raise async_source_error(name, file)
+
+
+def _is_bound_to_event_loop(file: object) -> bool:
+    """Recognize the files of asyncio, aiohttp, aiofiles and ``AsyncClient``."""
+    return hasattr(file, "_loop") or type(file).__module__.startswith("raftfs.")
 
 
 def async_source_error(name: str, source: object) -> TypeError:

@@ -440,5 +440,13 @@ async def test_blocking_client_names_the_asynchronous_one(blocking: Client, plac
             await SOURCES[source](place, b"data", partial(expect_error, call))
     assert not blocking.exists(folder)
     blocking.write(folder, b"data")
-    for target in TARGETS.values():
-        assert await target(place, partial(expect_error, partial(blocking.get, folder))) == b""
+    for name in sorted(TARGETS.keys() - {"anyio file"}):
+        assert await TARGETS[name](place, partial(expect_error, partial(blocking.get, folder))) == b""
+
+
+async def test_blocking_client_accepts_a_file_without_an_event_loop(
+    blocking: Client, place: Place, folder: str
+) -> None:
+    await SOURCES["anyio file"](place, DATA, partial(asyncio.to_thread, blocking.write, folder))
+    assert blocking.read(folder) == DATA
+    assert await TARGETS["anyio file"](place, partial(asyncio.to_thread, blocking.get, folder)) == DATA
