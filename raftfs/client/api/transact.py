@@ -145,7 +145,7 @@ def check_function(function: object) -> None:
 
 
 async def run_async_function(
-    function: Callable[[AsyncReadingTransaction], T | Awaitable[T]], reads: ReadSet, streams: StreamCopies
+    function: Callable[[AsyncReadingTransaction], Awaitable[T]], reads: ReadSet, streams: StreamCopies
 ) -> Attempt[T]:
     tx = AsyncReadingTransaction(reads, streams)
     attempt = Attempt[T](tx)
