@@ -115,6 +115,8 @@ def render_constructor(shown: type) -> str:
 def _documented_methods(shown: type) -> Iterator[tuple[str, Callable[..., Any]]]:
     """Yield the public methods that have a docstring and are defined in raftfs."""
     for name, call in inspect.getmembers(shown, callable):
+        if shown is not raftfs.Transaction and call is getattr(raftfs.Transaction, name, None):
+            continue  # its subclasses show only their reads
         if not name.startswith("_") and call.__doc__ and (getattr(call, "__module__", None) or "").startswith("raftfs"):
             yield name, call
 
