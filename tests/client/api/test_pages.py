@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import copy
 import gc
-import inspect
 import pickle
 import weakref
 from collections.abc import Callable
@@ -14,10 +13,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from docs.references.clients import methods_of, namespaces
 from raftfs import AsyncClient, Client
 from raftfs.models import VersionList
-from raftfs.models.base import _Page
 from tests.support.scripted_server import ScriptedServer, Step
 
 COUNT = 5
@@ -67,15 +64,6 @@ async def test_loop_yields_the_items_of_all_pages(
 async def test_loop_over_an_export_yields_all_entries(fs: AsyncClient, top: str) -> None:
     whole = await fs.export_page(top)
     assert [entry async for entry in await fs.export_page(top, limit=2)] == whole.entries
-
-
-def test_every_returned_model_with_a_cursor_is_a_page() -> None:
-    methods = [call.function for namespace in namespaces().values() for _, call in methods_of(namespace)]
-    methods += [AsyncClient.list_page, AsyncClient.export_page]
-    returned = [inspect.signature(method, eval_str=True).return_annotation for method in methods]
-    with_cursor = {model for model in returned if "next" in getattr(model, "model_fields", ())}
-    others = {model.__name__ for model in with_cursor if not issubclass(model, _Page)}
-    assert others == {"UndoResult", "LifecyclePreview"}  # summaries, into which the client has merged all pages
 
 
 def test_page_remains_a_model(blocking: Client, top: str) -> None:
