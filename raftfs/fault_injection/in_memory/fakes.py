@@ -252,17 +252,84 @@ class FakeLog:
         return last
 
 
+class FakeRetainedLog:
+    def __init__(self, log: FakeLog, me: str) -> None:
+        self._log = log
+        self._me = me
+        self.retained_index: int | None = None
+
+    @property
+    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
+        return []
+
+    def log_bytes_after(self, index: int) -> int:
+        return sum(len(command) for _, command in self._log.entries[index:])
+
+    def is_compacted(self, index: int) -> bool:
+        return index < self._log.compacted_index
+
+    def schedule_segment_deletion(self, path: Path) -> None:
+        raise NotImplementedError("there is no file")
+
+    def seal_log_segment_containing(self, index: int) -> int | None:
+        raise NotImplementedError("there is no file")
+
+    def schedule_log_expiry(self, below: int) -> None:
+        raise NotImplementedError("there is no file")
+
+    def retain_log_from(self, index: int | None) -> None:
+        """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
+        self.retained_index = index
+
+    def request_log_compaction(self, segment_bytes: int) -> None:
+        """Do nothing: the in-memory log has no segments."""
+
+    @property
+    def log_retained_from_index(self) -> int:
+        return self._log.machines[self._me].applied_index
+
+
+class FakeLeadership:
+    def __init__(self, log: FakeLog, me: str, clock: Clock) -> None:
+        self._log = log
+        self._me = me
+        self._clock = clock
+        self._leader_contact_s: float | None = None
+        self._successor_ranks: Mapping[str, int] = {}
+
+    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool:
+        others = [name for name in self._log.network.members if name != self._me]
+        others.sort(key=lambda name: self._successor_ranks.get(name, 0))
+        self._log.set_leader(to or (others[0] if others else self._me))
+        return self._log.leader != self._me
+
+    def set_successor_ranks(self, ranks: Mapping[str, int]) -> None:
+        self._successor_ranks = ranks
+
+    def set_storage_fault(self, has_fault: bool) -> None:
+        """Do nothing: there are no elections."""
+
+    def since_leader_contact_s(self) -> float | None:
+        if self.can_reach_leader():
+            self._leader_contact_s = self._clock.monotonic()
+        return None if self._leader_contact_s is None else self._clock.monotonic() - self._leader_contact_s
+
+    def can_reach_leader(self) -> bool:
+        leader = self._log.leader
+        network = self._log.network
+        return leader is not None and network.can_reach(self._me, leader) and network.has_majority(leader)
+
+
 class FakeConsensus:
     """One member's view of a ``FakeLog``."""
 
     def __init__(self, log: FakeLog, me: str, clock: Clock) -> None:
         self._log, self._me, self._clock = log, me, clock
-        self._leader_contact_s: float | None = None
         self._up_to_date_at_s: float | None = None
-        self.retained_index: int | None = None
+        self.retention = FakeRetainedLog(log, me)
         self.rejoin_reason: str | None = None
         self.log_latency = WriteLatency()
-        self._successor_ranks: Mapping[str, int] = {}
+        self.leadership = FakeLeadership(log, me, clock)
         self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
     async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> Result:
@@ -307,7 +374,7 @@ class FakeConsensus:
 
     @property
     def commit_index(self) -> int:
-        return len(self._log.entries) if self._can_reach_leader() else self.applied_index
+        return len(self._log.entries) if self.leadership.can_reach_leader() else self.applied_index
 
     @property
     def applied_index(self) -> int:
@@ -325,44 +392,8 @@ class FakeConsensus:
         except ValueError as error:
             raise Conflict(str(error), outcome="not_applied", retry_after_s=1.0) from None
 
-    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool:
-        others = [name for name in self._log.network.members if name != self._me]
-        others.sort(key=lambda name: self._successor_ranks.get(name, 0))
-        self._log.set_leader(to or (others[0] if others else self._me))
-        return self._log.leader != self._me
-
-    def set_successor_ranks(self, ranks: Mapping[str, int]) -> None:
-        self._successor_ranks = ranks
-
-    def set_storage_fault(self, has_fault: bool) -> None:
-        """Do nothing: there are no elections."""
-
     def set_watched(self, is_watched: bool) -> None:
         """Do nothing: entries are applied at once."""
-
-    def retain_log_from(self, index: int | None) -> None:
-        """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
-        self.retained_index = index
-
-    def request_log_compaction(self, segment_bytes: int) -> None:
-        """Do nothing: the in-memory log has no segments."""
-
-    @property
-    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
-        return []
-
-    def schedule_segment_deletion(self, path: Path) -> None:
-        raise NotImplementedError("there is no file")
-
-    @property
-    def log_retained_from_index(self) -> int:
-        return self.applied_index
-
-    def seal_log_segment_containing(self, index: int) -> int | None:
-        raise NotImplementedError("there is no file")
-
-    def schedule_log_expiry(self, below: int) -> None:
-        raise NotImplementedError("there is no file")
 
     def invalidate_state(self, reason: str) -> None:
         self.rejoin_reason = reason
@@ -374,30 +405,14 @@ class FakeConsensus:
     def members_awaited_before_voting(self) -> list[str]:
         return []
 
-    def since_leader_contact_s(self) -> float | None:
-        if self._can_reach_leader():
-            self._leader_contact_s = self._clock.monotonic()
-        return None if self._leader_contact_s is None else self._clock.monotonic() - self._leader_contact_s
-
     def staleness_s(self) -> float | None:
-        if self._can_reach_leader() and self.applied_index == len(self._log.entries):
+        if self.leadership.can_reach_leader() and self.applied_index == len(self._log.entries):
             self._up_to_date_at_s = self._clock.monotonic()
         return None if self._up_to_date_at_s is None else self._clock.monotonic() - self._up_to_date_at_s
 
     def _require_reachable_majority(self) -> None:
         if not self._log.network.has_majority(self._me):
             raise Unavailable("no quorum", outcome="not_applied", retry_after_s=1.0)
-
-    def _can_reach_leader(self) -> bool:
-        leader = self._log.leader
-        network = self._log.network
-        return leader is not None and network.can_reach(self._me, leader) and network.has_majority(leader)
-
-    def log_bytes_after(self, index: int) -> int:
-        return sum(len(command) for _, command in self._log.entries[index:])
-
-    def is_compacted(self, index: int) -> bool:
-        return index < self._log.compacted_index
 
     def status(self) -> ConsensusStatus:
         peers = {
@@ -411,6 +426,6 @@ class FakeConsensus:
             self.is_leader,
             self.commit_index,
             self.applied_index,
-            self._can_reach_leader(),
+            self.leadership.can_reach_leader(),
             peers,
         )

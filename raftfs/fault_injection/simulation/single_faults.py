@@ -132,7 +132,7 @@ class SingleFaultScenarios:
             assert voter.process is not None
             voter.process.slowness = _VOTING_SLOWNESS
         assert leader.process is not None
-        leader.process.spawn(leader.consensus.transfer_leadership(timeout_s=1.0, to=candidate.name))
+        leader.process.spawn(leader.consensus.leadership.transfer_leadership(timeout_s=1.0, to=candidate.name))
         await asyncio.sleep(self._rng.uniform(0, self._election_timeout_min_s))
         won_term = candidate.consensus.term if candidate.consensus.is_leader else 0
         for node in (*voters, candidate):
@@ -158,7 +158,9 @@ class SingleFaultScenarios:
         await asyncio.sleep(_SETTLE_S)
         current = self._leader()
         if current is not leader:
-            await _run_in_node_process(current, current.consensus.transfer_leadership(timeout_s=1.0, to=leader.name))
+            await _run_in_node_process(
+                current, current.consensus.leadership.transfer_leadership(timeout_s=1.0, to=leader.name)
+            )
             await asyncio.sleep(_SLACK_S)
         if not leader.consensus.is_leader:
             return

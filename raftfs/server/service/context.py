@@ -30,6 +30,47 @@ Buffer = bytes | bytearray | memoryview
 PeerRequestHandler = Callable[[str, memoryview], Awaitable[bytes | memoryview]]
 
 
+class RetainedLogPort(Protocol):
+    """What the Raft log retains, as documented in ``consensus.retained_log``."""
+
+    @property
+    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
+        """The segment files of the durable log; see ``Journal.durable_segment_files``."""
+
+    def log_bytes_after(self, index: int) -> int:
+        """Return the approximate size of the log entries after ``index``."""
+
+    def is_compacted(self, index: int) -> bool:
+        """Return True if a member whose log ends at ``index`` needs a state snapshot."""
+
+    def schedule_segment_deletion(self, path: Path) -> None:
+        """Delete a corrupt log segment as soon as all its entries are in the durable state."""
+
+    @property
+    def retained_index(self) -> int | None: ...
+    def seal_log_segment_containing(self, index: int) -> int | None:
+        """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""
+
+    def schedule_log_expiry(self, below: int) -> None:
+        """Delete the segments before the one that has entry ``below``, regardless of the configured retention."""
+
+    def retain_log_from(self, index: int | None) -> None: ...
+    def request_log_compaction(self, segment_bytes: int) -> None: ...
+
+    @property
+    def log_retained_from_index(self) -> int:
+        """The lowest log index that may still be on disk."""
+
+
+class LeadershipPort(Protocol):
+    """The contact with the leader and leadership transfers, as documented in ``consensus.leadership``."""
+
+    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool: ...
+    def set_successor_ranks(self, ranks: Mapping[str, int]) -> None: ...
+    def set_storage_fault(self, has_fault: bool) -> None: ...
+    def since_leader_contact_s(self) -> float | None: ...
+
+
 class ConsensusPort(Protocol):
     """The replicated log, as documented in :class:`raftfs.server.consensus.Consensus`. Commands enter the log in the
     order of the calls to ``propose``."""
@@ -68,51 +109,24 @@ class ConsensusPort(Protocol):
 
     @property
     def rejoin_reason(self) -> str | None: ...
-    @property
-    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
-        """The segment files of the durable log; see ``Journal.durable_segment_files``."""
-
-    def log_bytes_after(self, index: int) -> int:
-        """Return the approximate size of the log entries after ``index``."""
-
-    def is_compacted(self, index: int) -> bool:
-        """Return True if a member whose log ends at ``index`` needs a state snapshot."""
-
-    def schedule_segment_deletion(self, path: Path) -> None:
-        """Delete a corrupt log segment as soon as all its entries are in the durable state."""
-
-    @property
-    def log_retained_from_index(self) -> int:
-        """The lowest log index that may still be on disk."""
-
-    def seal_log_segment_containing(self, index: int) -> int | None:
-        """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""
-
-    def schedule_log_expiry(self, below: int) -> None:
-        """Delete the segments before the one that has entry ``below``, regardless of the configured retention."""
-
     def invalidate_state(self, reason: str) -> None: ...
     def fail(self, error: BaseException) -> None:
         """Stop this node because of an error."""
 
     @property
     def members_awaited_before_voting(self) -> list[str]: ...
-    def since_leader_contact_s(self) -> float | None: ...
     def staleness_s(self) -> float | None: ...
     def status(self) -> ConsensusStatus: ...
     @property
     def configuration(self) -> Configuration: ...
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None: ...
-    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool: ...
     @property
     def log_latency(self) -> WriteLatency: ...
-    def set_successor_ranks(self, ranks: Mapping[str, int]) -> None: ...
-    def set_storage_fault(self, has_fault: bool) -> None: ...
     def set_watched(self, is_watched: bool) -> None: ...
-    def retain_log_from(self, index: int | None) -> None: ...
     @property
-    def retained_index(self) -> int | None: ...
-    def request_log_compaction(self, segment_bytes: int) -> None: ...
+    def retention(self) -> RetainedLogPort: ...
+    @property
+    def leadership(self) -> LeadershipPort: ...
 
 
 class TransportPort(Protocol):

@@ -335,7 +335,7 @@ async def test_lagging_member_uses_its_reserve_for_a_state_snapshot(
             with pytest.raises(errors.StorageFull):
                 await FakeTransport(three.network, "n2").request("n1", "snapshot.open", b"", timeout_s=60)
             assert not (tmp_path / "n1" / "snapshot-out").exists()
-            assert three.leader.context.consensus.retained_index is None, "or its log would grow for nobody"
+            assert three.leader.context.consensus.retention.retained_index is None, "or its log would grow for nobody"
 
 
 async def test_fully_received_upload_is_committed_on_a_full_cluster(tmp_path: Path) -> None:

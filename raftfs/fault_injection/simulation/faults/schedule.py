@@ -263,4 +263,4 @@ class FaultScheduler:
         for node in self._nodes.values():
             if node.up and node.process is not None and node.consensus.is_leader:
                 self._trace("transfer", node.name)
-                node.process.spawn(node.consensus.transfer_leadership(timeout_s=1.0))
+                node.process.spawn(node.consensus.leadership.transfer_leadership(timeout_s=1.0))

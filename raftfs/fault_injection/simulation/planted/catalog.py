@@ -350,7 +350,7 @@ def compose_from_stale_source(machine: StateMachine) -> None:
 def read_before_deferred_commit(service: Service) -> None:
     """Planted bug: a read barrier does not wait for the commit of entries whose results were delivered."""
     consensus: Any = service.context.consensus
-    override(consensus._read_barrier, _applied_index=lambda: consensus._answered_index)
+    override(consensus._read_barrier, _applied_index=lambda: consensus._apply_loop.answered_index)
 
 
 def skip_entries_of_failed_commit(machine: StateMachine) -> None:

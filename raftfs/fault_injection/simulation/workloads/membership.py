@@ -227,7 +227,7 @@ class MembershipOperator:
         """Wipe learners that got data from a membership change that was later lost; they are rejected until wiped."""
         for record in settled.members:
             node = self._nodes[record.id]
-            if not record.voter and not record.uuid and node.up and not node.consensus._has_no_data():
+            if not record.voter and not record.uuid and node.up and not node.consensus._identity.has_no_data():
                 self._restart_with_empty_disk(record.id, settled)
 
     def _replace_wiped_member(self) -> None:

@@ -68,7 +68,7 @@ class ClockMonitor:
         due = self._wrong_clock_rounds >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
         if due and self._consensus.is_leader and (to := await self._choose_next_leader()) is not None:
             log.warning("transferring the leadership to %s, whose clock is correct", to)
-            if not await self._consensus.transfer_leadership(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
+            if not await self._consensus.leadership.transfer_leadership(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
                 self._next_transfer_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
     async def _choose_next_leader(self) -> str | None:

@@ -309,7 +309,7 @@ class FullDiskPolicy:
             for name, status in statuses.items()
             if status is not None
             and name in peers
-            and self._consensus.is_compacted(max(status.applied_index, peers[name].match_index or 0))
+            and self._consensus.retention.is_compacted(max(status.applied_index, peers[name].match_index or 0))
         }
         return statuses
 
@@ -318,7 +318,9 @@ class FullDiskPolicy:
         reports the space that those entries will take."""
         if status.free_bytes is None:
             return status
-        free_bytes = status.free_bytes - _COPIES_PER_MEMBER * self._consensus.log_bytes_after(status.applied_index)
+        free_bytes = status.free_bytes - _COPIES_PER_MEMBER * self._consensus.retention.log_bytes_after(
+            status.applied_index
+        )
         if free_bytes < min(status.free_bytes, _reserve_bytes(status) // 2):
             return replace(status, free_bytes=free_bytes, full=True, reserve_low=True)
         return replace(status, free_bytes=free_bytes)
@@ -346,7 +348,7 @@ class FullDiskPolicy:
         if best is None:
             return
         log.warning("the disk is full: transferring the leadership to %s", best)
-        if not await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
+        if not await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
             self._next_transfer_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S
 
 

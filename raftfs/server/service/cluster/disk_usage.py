@@ -211,7 +211,7 @@ class DiskUsageMeter:
 
     async def _measure(self) -> None:
         try:
-            segments = [path for path, _ in self._context.consensus.durable_log_segments]
+            segments = [path for path, _ in self._context.consensus.retention.durable_log_segments]
             self._latest = await self._thread.call(partial(self._measure_in_thread, segments))
         finally:
             self._running = None

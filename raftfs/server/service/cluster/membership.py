@@ -252,7 +252,7 @@ class MembershipManager:
         if to is None:
             has_moved = await self._succession.hand_over(timeout_s=timeout_s)
         else:
-            has_moved = await self._consensus.transfer_leadership(timeout_s=timeout_s, to=to)
+            has_moved = await self._consensus.leadership.transfer_leadership(timeout_s=timeout_s, to=to)
         if not has_moved:
             detail = f"the leadership transfer to {to or 'another member'} timed out"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)

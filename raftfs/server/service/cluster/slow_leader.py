@@ -153,6 +153,6 @@ class SlowLeaderMonitor:
         self._evidence_s = {}
         reason = f"a write to the Raft log took {own_s * 1000:.0f} ms, compared with {theirs_s * 1000:.0f} ms on {to}"
         log.warning("this node's disk is slow (%s): transferring the leadership to %s", reason, to)
-        if await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to):
+        if await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to):
             self._transferred_s = self._clock.monotonic()
             self._cluster.slow_leader_notice = f"gave up the leadership because its disk was slow: {reason}"

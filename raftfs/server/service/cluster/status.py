@@ -499,7 +499,7 @@ class ClusterView:
         )
 
     def _quorum_contact_readiness(self, quorum: bool) -> tuple[bool, str]:
-        contact_s = self._consensus.since_leader_contact_s()
+        contact_s = self._consensus.leadership.since_leader_contact_s()
         limit_s = 2 * self._config.times.election_timeout_ms_max / 1000
         heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
         if self.is_leader:

@@ -54,7 +54,7 @@ class StorageMonitor:
         if fault == self._cluster.storage_fault:
             return
         self._cluster.storage_fault = fault
-        self._consensus.set_storage_fault(fault is not None)
+        self._consensus.leadership.set_storage_fault(fault is not None)
         if fault is None:
             self._cluster.has_healthy_data_node = False
             log.info("this node can store data again")
@@ -112,7 +112,7 @@ class StorageMonitor:
         self._backoff.start()
         self._last_transfer_s = now_s
         log.warning("this node cannot store data: transferring the leadership to %s", to)
-        await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
+        await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
 
     async def close(self) -> None:
         for health in self.monitored:

@@ -109,11 +109,11 @@ class Succession:
 
     async def hand_over(self, *, timeout_s: float) -> bool:
         """Transfer the leadership to the best voter that can take it. Return False if this node still leads."""
-        self._consensus.set_successor_ranks(self.choose(worst=None))
-        return await self._consensus.transfer_leadership(timeout_s=timeout_s)
+        self._consensus.leadership.set_successor_ranks(self.choose(worst=None))
+        return await self._consensus.leadership.transfer_leadership(timeout_s=timeout_s)
 
     def _record_poll(self, statuses: Mapping[str, NodeStatus | None], commit_index: int) -> None:
         """Raft needs the ranking in advance: it acts by itself when the disk hangs."""
         self._statuses = dict(statuses)
         self._commit_index = commit_index
-        self._consensus.set_successor_ranks(self.choose(worst=None))
+        self._consensus.leadership.set_successor_ranks(self.choose(worst=None))

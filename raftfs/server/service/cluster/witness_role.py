@@ -58,7 +58,7 @@ class WitnessRole:
         self._next_transfer_s = now_s + self._backoff.advance()
         self._fit_rounds = {}
         log.info("this node is the witness: transferring the leadership to the data node %s", to)
-        await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
+        await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
 
     async def measure_write_rate(self) -> None:
         """Update the average rate at which the state has gained chunks, on whichever members they are stored."""

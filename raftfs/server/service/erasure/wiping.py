@@ -75,7 +75,8 @@ class ErasureWiper:
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())
             is_valid = index <= min(
-                self._reader.run_query(load_erasure_log_indexes).sealed, self._consensus.log_retained_from_index
+                self._reader.run_query(load_erasure_log_indexes).sealed,
+                self._consensus.retention.log_retained_from_index,
             )
             if is_valid and self._consensus.rejoin_reason is None:
                 return index
@@ -109,15 +110,17 @@ class ErasureWiper:
         """Close the current log segment, and delete it and all older ones once every member has their entries. A member
         that still lacks them after a timeout will need a state snapshot."""
         consensus, goal = self._consensus, self._log_truncation
-        if goal is None or consensus.log_retained_from_index >= goal.seal:
+        if goal is None or consensus.retention.log_retained_from_index >= goal.seal:
             goal = self._log_truncation = _PendingLogTruncation(sealed, self._clock.monotonic())
         first_retained = (
-            None if consensus.log_retained_from_index >= goal.seal else consensus.seal_log_segment_containing(goal.seal)
+            None
+            if consensus.retention.log_retained_from_index >= goal.seal
+            else consensus.retention.seal_log_segment_containing(goal.seal)
         )
-        self._status.needs_entry = first_retained is None and consensus.log_retained_from_index < goal.seal
+        self._status.needs_entry = first_retained is None and consensus.retention.log_retained_from_index < goal.seal
         if first_retained is None or consensus.applied_index < first_retained:
             return
-        if consensus.retained_index is not None and consensus.retained_index < first_retained:
+        if consensus.retention.retained_index is not None and consensus.retention.retained_index < first_retained:
             # A member is fetching a state snapshot. Give it time to install it, or it would keep needing a newer one.
             self._log_truncation = _PendingLogTruncation(goal.seal, self._clock.monotonic())
             return
@@ -127,7 +130,7 @@ class ErasureWiper:
             if any(status is None or status.applied_index < first_retained for status in statuses.values()):
                 return
         # Compaction makes the state durable before it deletes the segments.
-        consensus.schedule_log_expiry(first_retained)
+        consensus.retention.schedule_log_expiry(first_retained)
 
     async def _wipe_database_and_packs(self, sealed: int) -> None:
         if self._state_index >= sealed or self._clock.monotonic() < self._next_state_s:
@@ -173,7 +176,7 @@ class ErasureWiper:
 
     async def _record_wiped_log_index(self) -> None:
         # Erasure is reported only as far as the log, the state and the chunks have all been wiped.
-        reached = min(self._consensus.log_retained_from_index, self._state_index, self._chunks_index)
+        reached = min(self._consensus.retention.log_retained_from_index, self._state_index, self._chunks_index)
         index = max((seal for seal in self._covered_indexes if seal <= reached), default=0)
         if index <= self._finished_index:
             return
@@ -201,7 +204,7 @@ class ErasureWiper:
             status.erased_index, status.activity = progress.covered, WAITING_FOR_DELETION
         elif self._state_index < sealed:
             status.activity = "wiping its database and packs"
-        elif self._consensus.log_retained_from_index < sealed:
+        elif self._consensus.retention.log_retained_from_index < sealed:
             status.activity = (
                 "waiting to compact its Raft log until the other members have the entries or a state snapshot"
             )

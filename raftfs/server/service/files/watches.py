@@ -110,7 +110,7 @@ class WatchRegistry:
         self._access.note_use(caller)  # a watch can stay open for days
 
     def has_leader_contact(self) -> bool:
-        contact_s = self._consensus.since_leader_contact_s()
+        contact_s = self._consensus.leadership.since_leader_contact_s()
         is_recent = contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
         return is_recent and self._consensus.rejoin_reason is None
 

@@ -32,7 +32,7 @@ class SpaceReclaimer:
         while self._consensus.rejoin_reason is None and backoff.delay_s < limits.SPACE_POLL_S:
             started_s = self._clock.monotonic()
             if self._space.is_reserve_low:
-                self._consensus.request_log_compaction(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
+                self._consensus.retention.request_log_compaction(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
             result = await self._consensus.run_between_entries(self._reclaim_step)
             if result is ReclaimProgress.ALL:
                 return

@@ -28,10 +28,11 @@ class _Hold:
 
 
 class LogRetention:
-    """The only caller of ``ConsensusPort.retain_log_from``."""
+    """The only caller of ``RetainedLogPort.retain_log_from``."""
 
     def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._consensus = context.consensus
+        self._retention = context.consensus.retention
         self._space = context.space
         self._clock = context.clock
         self._segment_bytes = context.config.journal_segment_bytes
@@ -62,8 +63,8 @@ class LogRetention:
         indexes = [hold.index for hold in self._holds.values()]
         if self._own_index is not None:
             indexes.append(self._own_index)
-        if (lowest := min(indexes, default=None)) != self._consensus.retained_index:
-            self._consensus.retain_log_from(lowest)
+        if (lowest := min(indexes, default=None)) != self._retention.retained_index:
+            self._retention.retain_log_from(lowest)
 
     async def _on_retain_request(self, peer: str, payload: memoryview) -> bytes:
         """Respond with whether the log still has the entries after the requested index."""
@@ -71,7 +72,7 @@ class LogRetention:
             index = msgspec.msgpack.decode(payload, type=Position)
         except UNDECODABLE:
             raise InvalidRequest("invalid request to retain the Raft log") from None
-        has_entries = not self._consensus.is_compacted(index)
+        has_entries = not self._retention.is_compacted(index)
         if has_entries and not self._exceeds_budget(index):
             self.retain_for_member(peer, index)
         return msgspec.msgpack.encode(has_entries)
@@ -79,7 +80,7 @@ class LogRetention:
     def _exceeds_budget(self, index: int) -> bool:
         """Return True if the entries after ``index`` take more space than is left before the disk counts as full."""
         budget = min(self._space.free_bytes - self._space.reserve_bytes, limits.SNAPSHOT_LOG_BYTES_MAX)
-        return self._consensus.log_bytes_after(index) > max(budget, limits.SNAPSHOT_LOG_BYTES_MIN)
+        return self._retention.log_bytes_after(index) > max(budget, limits.SNAPSHOT_LOG_BYTES_MIN)
 
     async def run_round(self) -> None:
         """Follow the progress of the members, and release the entries that are no longer retained for them."""
@@ -104,12 +105,12 @@ class LogRetention:
         if status.applied_index > hold.index:
             hold.index = status.applied_index
             hold.active_s = self._clock.monotonic()
-        return self._consensus.log_bytes_after(hold.index) <= self._segment_bytes // 2
+        return self._retention.log_bytes_after(hold.index) <= self._segment_bytes // 2
 
     def _reason_to_give_up(self, hold: _Hold) -> str | None:
         if self._exceeds_budget(hold.index):
             return (
-                f"the {self._consensus.log_bytes_after(hold.index) // 2**20} MiB of entries that it lacks exceed the "
+                f"the {self._retention.log_bytes_after(hold.index) // 2**20} MiB of entries that it lacks exceed the "
                 f"disk budget ({self._space.describe()}). Free disk space, or reduce writes until it has caught up"
             )
         if self._clock.monotonic() - hold.active_s > limits.SNAPSHOT_LOG_S_MAX:

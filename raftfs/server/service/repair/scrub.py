@@ -244,7 +244,7 @@ class Scrub:
             self._pass.found += 1
 
     async def _scrub_log(self) -> None:
-        for path, last in self._consensus.durable_log_segments:
+        for path, last in self._consensus.retention.durable_log_segments:
             try:
                 with suppress(FileNotFoundError):  # the log was compacted in the meantime
                     size = await self._read(partial(self._workers.run, verify_segment, path, last))
@@ -255,13 +255,13 @@ class Scrub:
                 )
                 self._pass.damages.append((error.detail, self._me))
                 self._pass.found += 1
-                self._consensus.schedule_segment_deletion(path)
+                self._consensus.retention.schedule_segment_deletion(path)
                 self._background.spawn(self._advance_log_past_segment(path), "new log segment")
 
     async def _advance_log_past_segment(self, path: Path) -> None:
         """Append log entries until a corrupt segment is deleted. The newest segment can be deleted only after another
         entry, so on an idle cluster it would remain and prevent the node from restarting."""
-        while any(path == present for present, _ in self._consensus.durable_log_segments):
+        while any(path == present for present, _ in self._consensus.retention.durable_log_segments):
             if (leader := self._consensus.leader_id) == self._me:
                 await self._propose_no_op()
             elif leader is not None:

@@ -121,7 +121,7 @@ class StateSnapshotFetcher:
         self._retention.retain_for_own_state(self._min_index)
         while True:
             if consensus.is_leader and await sources():
-                await consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX)
+                await consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX)
             leader = consensus.leader_id
             if leader is not None and not consensus.is_leader and await self._try_fetch_snapshot(leader):
                 return leader if self._download is None else self._download.source

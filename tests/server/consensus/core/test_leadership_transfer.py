@@ -88,7 +88,7 @@ async def test_writes_continue_while_the_chosen_successor_is_disconnected(tmp_pa
         first = await group.propose(b"before")
         target, _ = sorted(set("abc") - {first})
         group.transports[target].set_isolated(True)
-        transfer = asyncio.create_task(group.nodes[first].transfer_leadership(timeout_s=30, to=target))
+        transfer = asyncio.create_task(group.nodes[first].leadership.transfer_leadership(timeout_s=30, to=target))
         for number in range(3):
             assert await group.nodes[first].propose(b"%d" % number, timeout_s=30) == b"%d" % number
         group.transports[target].set_isolated(False)
@@ -99,7 +99,7 @@ async def test_writes_continue_while_the_chosen_successor_is_disconnected(tmp_pa
 async def test_write_during_a_transfer_is_rejected_and_succeeds_on_the_successor(tmp_path: Path) -> None:
     async with running_members(tmp_path) as group:
         first = await group.propose(b"before")
-        transfer = asyncio.create_task(group.nodes[first].transfer_leadership(timeout_s=30))
+        transfer = asyncio.create_task(group.nodes[first].leadership.transfer_leadership(timeout_s=30))
         late = asyncio.create_task(group.nodes[first].propose(b"late", timeout_s=30))
         with pytest.raises(NotLeader) as rejection:
             await late

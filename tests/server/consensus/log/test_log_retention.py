@@ -22,12 +22,12 @@ async def test_retained_log_causes_no_repeated_checkpoints(tmp_path: Path) -> No
         await write(group, 30)
         await group.until(lambda: state.checkpoints)
         held = node.status().applied_index
-        node.retain_log_from(held)
+        node.retention.retain_log_from(held)
         await write(group, 10)
         before = state.checkpoints
         await write(group, 50)
         assert state.checkpoints == before
-        node.retain_log_from(None)
+        node.retention.retain_log_from(None)
         await write(group, 10)
         await group.until(lambda: state.checkpoints > before)
         assert state.checkpoints - before < 10
@@ -37,13 +37,13 @@ async def test_short_log_is_compacted_when_disk_space_is_low(tmp_path: Path) -> 
     async with running_members(tmp_path, "a", LogSizeLimits(segment_bytes=2**20)) as group:
         node = group.nodes["a"]
         await write(group, 20)
-        ((first, _),) = node.durable_log_segments
-        node.request_log_compaction(1000)
+        ((first, _),) = node.retention.durable_log_segments
+        node.retention.request_log_compaction(1000)
         await write(group, 1)
-        node.request_log_compaction(1000)
+        node.retention.request_log_compaction(1000)
         await group.until(lambda: not first.exists())
         await write(group, 2)
-        assert len(node.durable_log_segments) == 1
+        assert len(node.retention.durable_log_segments) == 1
 
 
 async def test_log_grows_while_there_is_no_space_for_a_checkpoint(tmp_path: Path) -> None:
@@ -52,7 +52,7 @@ async def test_log_grows_while_there_is_no_space_for_a_checkpoint(tmp_path: Path
         state.full = True
         await write(group, 30)
         await group.until(lambda: state.checkpoints > 1)
-        files = len(node.durable_log_segments)
+        files = len(node.retention.durable_log_segments)
         state.full = False
         await write(group, 5)
-        await group.until(lambda: len(node.durable_log_segments) < files)
+        await group.until(lambda: len(node.retention.durable_log_segments) < files)

@@ -89,7 +89,7 @@ def snapshots_requested(three: FakeCluster) -> dict[str, int]:
 
 
 def retained_indexes(three: FakeCluster) -> list[int | None]:
-    return [three.services[name].context.consensus.retained_index for name in ("n1", "n3")]
+    return [three.services[name].context.consensus.retention.retained_index for name in ("n1", "n3")]
 
 
 async def run_source_rounds(three: FakeCluster) -> None:
