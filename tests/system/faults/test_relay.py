@@ -65,7 +65,7 @@ async def test_no_member_sends_or_receives_a_chunk_twice(tmp_path: Path, size: i
 @pytest.mark.parametrize("has_witness", [False, True])
 async def test_only_the_holders_of_a_chunk_relay_it(tmp_path: Path, has_witness: bool) -> None:
     async with measured_cluster(tmp_path, 5, mbit=40) as cluster:
-        cluster.nodes[cluster.leader].service.replicas.pusher.health.silence_timeout_s = 60  # no substitutes
+        cluster.nodes[cluster.leader].service.replicas.peers.silence_timeout_s = 60  # no substitutes
         witness = cluster.followers[0] if has_witness else None
         await cluster.client.admin.cluster.place(copies=3, witness=witness)
         await cluster.client.admin.cluster.wait()

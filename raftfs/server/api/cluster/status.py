@@ -127,8 +127,7 @@ class ClusterRoutes(RouteGroup):
     )
     async def readyz(self, request: Request) -> Response:
         transferring = (
-            self.service.replicas.pusher.health.links.is_awaiting_active_transfer
-            or self._liveness.is_any_server_transferring
+            self.service.replicas.waits.is_awaiting_active_transfer or self._liveness.is_any_server_transferring
         )
         cluster = self.service.cluster
         checks = await cluster.completeness_checks() if request.query.get("complete") else cluster.readiness_checks()

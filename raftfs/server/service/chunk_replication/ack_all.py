@@ -99,12 +99,12 @@ class AckAllWaiter:
     async def _sleep_or_time_out(self, lagging: list[str], deadline_s: float, poll_s: float) -> None:
         """Sleep until the next poll. Raise Unavailable if this node has lost the leadership, or if the deadline has
         passed and not all lagging members are still receiving chunks over slow links."""
-        links = self._replicas.pusher.health.links
+        peers = self._replicas.peers
         is_late = asyncio.get_running_loop().time() >= deadline_s
-        if not self._consensus.is_leader or (is_late and not all(map(links.is_link_slow_and_active, lagging))):
+        if not self._consensus.is_leader or (is_late and not all(map(peers.is_slow_and_active, lagging))):
             detail = f"the write was applied, but {', '.join(lagging)} did not confirm it"
             raise errors.Unavailable(detail, outcome="applied", retry_after_s=1.0)
-        with links.track_transfer_wait(lambda: lagging):
+        with self._replicas.waits.track_transfer_wait(lambda: lagging):
             await asyncio.sleep(poll_s)
 
 

@@ -13,8 +13,9 @@ from raftfs import limits
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ChunkUnavailable, RaftfsError
 from raftfs.server.chunks import DIGEST_BYTES, hash_chunk
-from raftfs.server.service.chunk_replication.peer_health import PeerHealth
+from raftfs.server.service.chunk_replication.peers import PeerTable
 from raftfs.server.service.chunk_replication.relay.receiver import RelayReceiver
+from raftfs.server.service.chunk_replication.transfer_waits import TransferWaits
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state.commands import ChunkRef
 
@@ -31,10 +32,12 @@ class ChunkFetcher:
     the path between two followers.
     """
 
-    def __init__(self, context: ServiceContext, health: PeerHealth, relay: RelayReceiver) -> None:
+    def __init__(self, context: ServiceContext, peers: PeerTable, waits: TransferWaits, relay: RelayReceiver) -> None:
         self._relay = relay
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
-        self._transport, self._workers, self._health = context.transport, context.workers, health
+        self._transport, self._workers = context.transport, context.workers
+        self._peers = peers
+        self._waits = waits
 
     def __repr__(self) -> str:
         return f"<ChunkFetcher of {self._me}>"
@@ -64,7 +67,7 @@ class ChunkFetcher:
         return response[DIGEST_BYTES:]
 
     def peers_by_ascending_preference(self, digest: bytes, sources: Collection[str] = ()) -> list[str]:
-        peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
+        peers = self._peers.other_members()
         owners = self._reader.placement().replica_owners(digest)
         # Rotate the list to spread the load over peers that have the same chunks.
         shift = digest[0 if owners is None else 1] % max(1, len(peers))
@@ -73,15 +76,15 @@ class ChunkFetcher:
             avoided = {peer for peer in peers if not self._transport.connected(peer)}
         else:
             preferred = set(owners)
-            avoided = self._health.unresponsive_members()
-        is_slow = self._health.links.is_link_slow
+            avoided = self._peers.skipped_by_reads()
+        is_slow = self._peers.is_slow
         return sorted(
             peers[shift:] + peers[:shift],
             key=lambda peer: (peer in avoided, peer not in sources, peer not in preferred, is_slow(peer)),
         )[::-1]
 
     def max_concurrent_fetches(self) -> int:
-        return self._health.links.max_concurrent_fetches()
+        return self._peers.max_concurrent_fetches()
 
     async def filter_not_in_flight(self, refs: list[ChunkRef]) -> list[ChunkRef]:
         """Return the chunks that the leader is not already sending to this node. With a slow link or disk, chunks
@@ -89,7 +92,7 @@ class ChunkFetcher:
         for it: one that the leader has given up on can trickle for minutes."""
         refs = [ref for ref in refs if ref.digest not in self._relay.arrived]
         leader = self._consensus.leader_id
-        if leader is None or not self._health.links.may_have_trailing_transfers():
+        if leader is None or not self._peers.may_have_trailing_transfers():
             return refs
         flags = b""
         for start in range(0, len(refs), limits.BACKFILL_FETCH_CHUNKS):
@@ -112,12 +115,12 @@ class ChunkFetcher:
         pending: dict[asyncio.Task[bytes], str] = {}
         try:
             while waiting or pending:
-                if waiting and all(map(self._health.is_silent, pending.values())):
+                if waiting and all(map(self._peers.is_silent, pending.values())):
                     peer = waiting.pop()
                     pending[asyncio.create_task(self._request_from_peer(peer, kind, request))] = peer
                 done, _ = await asyncio.wait(
                     pending,
-                    timeout=self._health.silence_timeout_s / 2 if waiting and is_sharded else None,
+                    timeout=self._peers.silence_timeout_s / 2 if waiting and is_sharded else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
                 for task in done:
@@ -128,8 +131,8 @@ class ChunkFetcher:
                         reasons.append(f"{peer}: {error.detail}")
                         continue
                     if await self._workers.run(check, data):
-                        for slow in filter(self._health.is_silent, pending.values()):
-                            self._health.mark_unresponsive(slow)
+                        for overtaken in pending.values():
+                            self._peers.record_overtaken(overtaken)
                         return data, peer
                     reasons.append(f"{peer}: {'corrupt' if data else 'does not have it'}")
         finally:
@@ -138,5 +141,5 @@ class ChunkFetcher:
         raise ChunkUnavailable(f"chunk {digest.hex()}: {'; '.join(reasons) or 'no peers'}", retry_after_s=1.0)
 
     async def _request_from_peer(self, peer: str, kind: str, request: bytes) -> bytes:
-        with self._health.track_request(peer), self._health.links.track_transfer_wait(lambda: [peer]):
+        with self._peers.track_request(peer), self._waits.track_transfer_wait(lambda: [peer]):
             return await self._transport.request(peer, kind, request, timeout_s=limits.CHUNK_GET_S_MAX)

@@ -1,9 +1,10 @@
-"""Pushing new chunks to members until a write quorum has them. ``write_quorum`` chooses the members."""
+"""Pushing new chunks to members until a write quorum has them. ``write_quorum`` chooses the members, and
+``peers`` says which ones to avoid."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 
@@ -18,9 +19,10 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, RaftfsError, StorageFull, Unavailable
 from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import encode_chunk_batch, parse_digests
+from raftfs.server.service.chunk_replication.peers import PeerTable
 from raftfs.server.service.chunk_replication.relay.sender import Leg, RelaySender
+from raftfs.server.service.chunk_replication.transfer_waits import TransferWaits
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.service.context import ServiceContext
 
@@ -62,7 +64,12 @@ class ChunkPusher:
     but is still below the replication factor when all of its transfers have ended."""
 
     def __init__(
-        self, context: ServiceContext, groups: GroupCommit, health: PeerHealth, counters: ReplicationCounters
+        self,
+        context: ServiceContext,
+        groups: GroupCommit,
+        peers: PeerTable,
+        waits: TransferWaits,
+        counters: ReplicationCounters,
     ) -> None:
         self._me, self._consensus, self._groups = context.config.id, context.consensus, groups
         self._transport, self._clock, self._reader = context.transport, context.clock, context.reader
@@ -70,11 +77,9 @@ class ChunkPusher:
         self._send_semaphores = defaultdict[str, WeightedSemaphore](
             lambda: WeightedSemaphore(limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX)
         )
-        self._trailing_bytes = Counter[str]()  # peer → bytes in flight that the write quorum did not need
-        # Peer of an older release without ``chunk.add`` → time until which that request is not tried again.
-        self._ungrouped_until_s: dict[str, float] = {}
-        self.health = health
-        self.relay = RelaySender(context, health, self._send_semaphores)
+        self._peers = peers
+        self._waits = waits
+        self.relay = RelaySender(context, peers, self._send_semaphores)
         self._records_replicas = False  # cached, because the data format never decreases
         self._members_with_open_group: set[str] = set()  # their fsync groups may be waiting for more chunks
         self._chunks_in_group = 0  # chunks sent since those groups opened
@@ -109,7 +114,7 @@ class ChunkPusher:
         quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
         put = _PushState(chunks, quorum, retry, grouped, origin)
         try:
-            with self.health.links.track_transfer_wait(put.pending_members) as moved_s:
+            with self._waits.track_transfer_wait(put.pending_members) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self._send_until_quorum(put)
         except TimeoutError:
@@ -141,7 +146,7 @@ class ChunkPusher:
     async def _send_until_quorum(self, put: _PushState) -> None:
         quorum, loop, started_s = put.quorum, asyncio.get_running_loop(), 0.0
         while True:
-            unhealthy = self.health.unhealthy_members() | put.errors.keys() if quorum.allows_substitutes else ()
+            unhealthy = self._peers.skipped_by_writes() | put.errors.keys() if quorum.allows_substitutes else ()
             targets = quorum.choose_targets(unhealthy)
             peers = [member for member in targets if member != self._me]
             legs = self.relay.plan(put.chunks, peers, grouped=put.grouped, origin=put.origin)
@@ -153,7 +158,7 @@ class ChunkPusher:
                     self._close_fsync_groups_if_due(put)
             elif quorum.allows_substitutes and not put.has_first_replica and quorum.has_any_replica():
                 put.has_first_replica = True
-                self.health.adapt_silence_timeout(loop.time() - started_s)
+                self._peers.record_first_replica(loop.time() - started_s)
             if quorum.is_reached():
                 return
             if put.full and (error := self._error_if_waiting_is_pointless(put)):
@@ -168,7 +173,7 @@ class ChunkPusher:
                 raise self._quorum_error(put)
             put.changed.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout(self.health.silence_timeout_s if quorum.allows_substitutes else None):
+                async with asyncio.timeout(self._peers.silence_timeout_s if quorum.allows_substitutes else None):
                     await put.changed.wait()
 
     def _error_if_waiting_is_pointless(self, put: _PushState) -> StorageFull | None:
@@ -222,13 +227,13 @@ class ChunkPusher:
     ) -> None:
         """Let an unfinished transfer of ``count`` chunks continue in the background if the write reached its quorum
         (``enough``) and the member's limit of bytes in flight allows it. Otherwise cancel the transfer."""
-        if not enough or self._trailing_bytes[member] + size > self.health.links.background_transfer_bytes_max(member):
+        if not enough or size > self._peers.free_trailing_bytes(member):
             if enough:
                 self._counters.skipped += count
             task.cancel()
             return
-        self._trailing_bytes[member] += size
-        task.add_done_callback(lambda _: self._trailing_bytes.subtract({member: size}))
+        self._peers.record_trailing_bytes(member, size)
+        task.add_done_callback(lambda _: self._peers.record_trailing_bytes(member, -size))
 
     async def _report_under_replicated(self, put: _PushState, in_flight: Sequence[asyncio.Task[None]]) -> None:
         if in_flight:
@@ -239,7 +244,7 @@ class ChunkPusher:
     async def _put_locally(self, put: _PushState, chunks: ChunksByDigest) -> None:
         started = self._clock.monotonic()
         try:
-            with self.health.track_request(self._me):
+            with self._peers.track_request(self._me):
                 await self._groups.store(chunks, verified=True, grouped=put.grouped)
         except StorageFull as error:
             if not put.quorum.allows_substitutes:
@@ -277,7 +282,7 @@ class ChunkPusher:
                 put.errors[peer] = error.detail
                 if isinstance(error, StorageFull):
                     put.full.add(peer)
-                    self.health.mark_full(peer)
+                    self._peers.record_full(peer)
                 if put.settled or peer in put.full or not put.retry():
                     return
                 put.changed.set()
@@ -294,16 +299,16 @@ class ChunkPusher:
 
     async def _send_to_peer(self, peer: str, chunks: ChunksByDigest, *, grouped: bool = False) -> None:
         """Send the chunks to a peer, and wait until they are durable there."""
-        with self.health.track_request(peer):
+        with self._peers.track_request(peer):
             await self._send_put_requests(peer, chunks, grouped)
 
     async def _send_put_requests(self, peer: str, chunks: ChunksByDigest, grouped: bool) -> None:
-        if grouped and self._ungrouped_until_s.get(peer, 0.0) < self._clock.monotonic():
+        if grouped and self._peers.accepts_groups(peer):
             ((digest, data),) = chunks.items()
             with suppress(InvalidRequest):
                 await self._transport.request(peer, "chunk.add", [digest, data], timeout_s=limits.CHUNK_PUT_S_MAX)
                 return
-            self._ungrouped_until_s[peer] = self._clock.monotonic() + limits.CHUNK_GROUPS_PAUSE_S
+            self._peers.record_group_rejected(peer)
         if len(chunks) > 1:
             packed = encode_chunk_batch(chunks)
             with suppress(InvalidRequest):  # a peer of an older release accepts only single chunks

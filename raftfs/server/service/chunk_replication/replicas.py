@@ -15,10 +15,11 @@ from raftfs.server.chunks import DIGEST_BYTES, ChunkCorrupt, ChunkMissing, Chunk
 from raftfs.server.service.chunk_replication.corrupt_chunks import CorruptChunkTracker
 from raftfs.server.service.chunk_replication.fetch import ChunkFetcher
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import ChunkRequestHandlers
+from raftfs.server.service.chunk_replication.peers import PeerTable
 from raftfs.server.service.chunk_replication.push import ChunkPusher
 from raftfs.server.service.chunk_replication.relay.receiver import RelayReceiver
+from raftfs.server.service.chunk_replication.transfer_waits import TransferWaits
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.lru import ChunkCache, lru_put
 from raftfs.server.state.commands import ChunkRef
@@ -27,7 +28,8 @@ _log = logging.getLogger(__name__)
 
 
 class Replicas(CorruptChunkTracker):
-    """Access to local and remote chunks. ``pusher`` sends new chunks, and ``fetcher`` requests existing ones."""
+    """Access to local and remote chunks. ``pusher`` sends new chunks, and ``fetcher`` requests existing ones.
+    Both report to ``peers``, and register in ``waits`` while a request waits for them."""
 
     def __init__(self, context: ServiceContext, store: ChunkStore) -> None:
         super().__init__(store, context.config.id)
@@ -36,9 +38,17 @@ class Replicas(CorruptChunkTracker):
         self._reader = context.reader
         self._fetches_in_flight: dict[bytes, asyncio.Task[bytes]] = {}  # shared by all callers for a digest
         groups = self._groups = GroupCommit(store, context.writers, context.background)
-        health = PeerHealth(context, store)
-        self.pusher = ChunkPusher(context, groups, health, self.counters)
-        self.fetcher = ChunkFetcher(context, health, RelayReceiver(context, store, groups, self.counters))
+        self.peers = PeerTable(
+            self._me,
+            context.transport,
+            now=asyncio.get_running_loop().time,
+            get_configuration=lambda: context.consensus.configuration,
+            is_own_disk_full=lambda: store.full,
+        )
+        self.waits = TransferWaits(self.peers)
+        self.pusher = ChunkPusher(context, groups, self.peers, self.waits, self.counters)
+        receiver = RelayReceiver(context, store, groups, self.counters)
+        self.fetcher = ChunkFetcher(context, self.peers, self.waits, receiver)
         self._chunk_cache = ChunkCache(context.config.chunk_memory_bytes)
         self._recent_range_digests: dict[bytes, None] = {}
         self._block_repairs = asyncio.Semaphore(limits.CHUNK_TRANSFERS_AT_ONCE_MAX)
@@ -46,10 +56,6 @@ class Replicas(CorruptChunkTracker):
 
     def __repr__(self) -> str:
         return f"<Replicas of {self._me}, {len(self._unrepaired_digests)} damaged chunks>"
-
-    @property
-    def _peers(self) -> list[str]:
-        return [member.id for member in self._consensus.configuration.members if member.id != self._me]
 
     async def get(self, ref: ChunkRef) -> bytes:
         """Return the verified bytes of a chunk, from a peer if the local replica is missing, corrupt or unreadable.
@@ -197,7 +203,7 @@ class Replicas(CorruptChunkTracker):
     async def locate_replicas(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
         """Return the peers that have each chunk, and whether every peer with a data directory responded."""
         sources: dict[bytes, list[str]] = {digest: [] for digest in digests}
-        peers = self._peers
+        peers = self.peers.other_members()
         responses = await asyncio.gather(*(self.query_chunk_presence(peer, b"".join(digests)) for peer in peers))
         for peer, response in zip(peers, responses, strict=True):
             for digest, there in zip(digests, response or b"", strict=False):

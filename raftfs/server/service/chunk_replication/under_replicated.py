@@ -23,7 +23,7 @@ class UnderReplicatedChunkRepairer:
 
     def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
-        self._workers, self._replicas, self._health = context.workers, replicas, replicas.pusher.health
+        self._workers, self._replicas = context.workers, replicas
         # Digest → (length, time until which cancelled transfers may still complete).
         self._chunks: dict[bytes, tuple[int, float]] = {}
         self.repair_delay_s = limits.SHORT_CHUNKS_WAIT_S
@@ -61,13 +61,13 @@ class UnderReplicatedChunkRepairer:
             quorum.record_stored(member, [digest], 0.0)
         if not quorum.under_replicated_digests():
             return True
-        for member in quorum.choose_targets(self._health.unhealthy_members()):
+        for member in quorum.choose_targets(self._replicas.peers.skipped_by_writes()):
             try:
                 data = await self._replicas.get(ref)
                 await self._replicas.pusher.put_on_member(member, digest, data)
             except RaftfsError as error:
                 if isinstance(error, StorageFull):
-                    self._health.mark_full(member)
+                    self._replicas.peers.record_full(member)
                 _log.debug("a chunk is still under-replicated: %s", error.detail)
             else:
                 quorum.record_stored(member, [digest], 0.0)

@@ -6,12 +6,10 @@ MB/s. To record the current decisions, run ``python -m tests.server.service.chun
 
 from __future__ import annotations
 
-import asyncio
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -19,8 +17,8 @@ from raftfs.limits import CHUNK_BYTES
 from raftfs.server.consensus import Configuration
 from raftfs.server.consensus.log.membership import MemberRecord
 from raftfs.server.consensus.transport.link_state import BulkTransferState
-from raftfs.server.service.chunk_replication.peer_health import PeerHealth
-from raftfs.server.service.chunk_replication.relay.sender import Leg, RelaySender
+from raftfs.server.service.chunk_replication.peers import PeerTable, WatchedChunk
+from raftfs.server.service.chunk_replication.relay.messages import PROGRESS_PERIOD_S
 
 TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
 MB = 1e6
@@ -38,18 +36,20 @@ class Scenario:
         self.configuration = Configuration(())
         self.links = defaultdict(lambda: BulkTransferState(can_relay=True))
         self.requests: dict[str, list[AbstractContextManager[None]]] = defaultdict(list)
-        self.disk = SimpleNamespace(full=False)
-        asyncio.get_running_loop().time = lambda: self.now_s
-        transport = SimpleNamespace(
-            link_state=self.links.__getitem__,
-            connected=lambda member: self.links[member].can_relay,
-            set_handler=lambda kind, handler: None,
+        self.is_disk_full = False
+        self.peers = PeerTable(
+            "leader",
+            self,
+            now=lambda: self.now_s,
+            get_configuration=lambda: self.configuration,
+            is_own_disk_full=lambda: self.is_disk_full,
         )
-        context = SimpleNamespace(
-            config=SimpleNamespace(id="leader"), consensus=self, transport=transport, background=None, clock=None
-        )
-        self.health = PeerHealth(context, self.disk)
-        self.relay = RelaySender(context, self.health, {})
+
+    def link_state(self, peer: str) -> BulkTransferState:
+        return self.links[peer]
+
+    def connected(self, peer: str) -> bool:
+        return self.links[peer].can_relay
 
     @property
     def followers(self) -> list[str]:
@@ -87,7 +87,7 @@ class Scenario:
 
     def request(self, *members: str) -> None:
         for member in members:
-            request = self.health.track_request(member)
+            request = self.peers.track_request(member)
             request.__enter__()
             self.requests[member].append(request)
 
@@ -95,77 +95,76 @@ class Scenario:
         """The members respond to their oldest requests, which were for large chunks."""
         for member in members:
             self.requests[member].pop(0).__exit__(None, None, None)
-            self.relay.record_stored(member, CHUNK_BYTES)
+            self.peers.record_large_chunk_stored(member)
 
     def failed(self, member: str) -> None:
         self.requests[member].pop(0).__exit__(OSError, OSError(), None)
 
     def full(self, member: str) -> None:
         if member == "leader":
-            self.disk.full = True
+            self.is_disk_full = True
         else:
-            self.health.mark_full(member)
+            self.peers.record_full(member)
 
     def first_replica(self, *, seconds: str) -> None:
-        self.health.adapt_silence_timeout(float(seconds))
+        self.peers.record_first_replica(float(seconds))
 
     def late(self, member: str) -> None:
         """A file was committed without the member's replica, after waiting for it."""
-        self.health.record_slow_replica(member)
+        self.peers.record_late_replica(member)
 
     def backlog(self, **changes: str) -> None:
         """Chunks have arrived (+) or were written to the disk (-)."""
         for member, change in changes.items():
-            self.relay._routes.backlog[member] += int(change)
+            self.peers.record_backlog(member, int(change))
 
     def relayed_bytes_move(self, member: str, *, source: str, rate: str) -> None:
-        self.relay._hops[source, member].bytes_per_s = float(rate) * MB
-        self.health.links.record_relay_progress(member, float(rate) * MB)
+        self.peers.record_relay_progress(member, source, float(rate) * MB)
 
     # --- questions ---
 
     def skipped_by_writes(self) -> str:
-        return names(self.health.unhealthy_members())
+        return names(self.peers.skipped_by_writes())
 
     def skipped_by_reads(self) -> str:
-        return names(self.health.unresponsive_members())
+        return names(self.peers.skipped_by_reads())
 
     def silent(self) -> str:
-        return names(filter(self.health.is_silent, self.followers))
+        return names(filter(self.peers.is_silent, self.followers))
 
     def slow(self) -> str:
-        return names(self.health.links.members_with_slow_link())
+        return names(self.peers.slow_members())
 
     def chain(self) -> str:
-        legs = self.relay.plan({b"": bytes(CHUNK_BYTES)}, self.followers, grouped=False, origin=None)
-        chains = dict.fromkeys(" > ".join(leg.chain) for leg in legs.values())
-        return ", ".join([*chains, *(f"{member} directly" for member in self.followers if member not in legs)])
+        chains = self.peers.plan_chains(self.followers)
+        direct = [member for member in self.followers if not any(member in chain for chain in chains)]
+        return ", ".join([*map(" > ".join, chains), *(f"{member} directly" for member in direct)])
 
     def must_wait(self) -> str:
-        if self.health.links._is_congested(False):
+        if self.peers.must_wait(ack_all=False):
             return "every write"
-        return "writes with ack=all" if self.health.links._is_congested(True) else "no write"
+        return "writes with ack=all" if self.peers.must_wait(ack_all=True) else "no write"
 
     def trailing_chunks_max(self, member: str) -> str:
-        return f"{self.health.links.background_transfer_bytes_max(member) / CHUNK_BYTES:.1f}"
+        return f"{self.peers.free_trailing_bytes(member) / CHUNK_BYTES:.1f}"
 
     def watch(self, member: str, *, chain: str, checks: str, idle: str = "0") -> str:
         """A chunk has not reached a member of its chain after some checks. It has not moved in the last ``idle``."""
         members = chain.split(">")
         position = members.index(member)
         source = members[position - 1] if position else None
-        leg = Leg(member, members, None, b"", CHUNK_BYTES, False, source, is_ordered=True)
-        self.relay._check_member(leg, int(idle))
-        self.relay._check_hop(leg, int(checks), int(idle))
+        watched_s = int(checks) * PROGRESS_PERIOD_S
+        chunk = WatchedChunk(member, members, source, CHUNK_BYTES, True, watched_s, int(idle) * PROGRESS_PERIOD_S)
         decisions = []
-        if leg.released.is_set():
+        if self.peers.judge_relay(chunk):
             decisions.append(f"bypass {member}")
-        if source is not None and self.relay._routes.is_suspended(source, member, self.now_s):
+        self.peers.judge_hop(chunk)
+        if source is not None and self.peers.is_hop_suspended(source, member):
             decisions.append(f"send to {member} directly")
         return ", ".join(decisions) or "keep waiting"
 
 
-async def replay(transcript: str) -> str:
+def replay(transcript: str) -> str:
     """Return the transcript with the decisions that the code makes now."""
     scenario = Scenario()
     lines = []
@@ -184,9 +183,75 @@ async def replay(transcript: str) -> str:
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
 def test_decisions_match_the_transcript(path: Path) -> None:
-    assert asyncio.run(replay(path.read_text())) == path.read_text()
+    assert replay(path.read_text()) == path.read_text()
+
+
+def measured(**rates: float) -> Scenario:
+    scenario = Scenario()
+    scenario.members(*rates)
+    scenario.rate(**{member: str(rate) for member, rate in rates.items()})
+    return scenario
+
+
+def test_chain_has_the_measured_members_by_speed() -> None:
+    scenario = measured(a=10, b=30, c=20)
+    scenario.members("a", "b", "c", "d")
+    assert scenario.chain() == "b > c > a, d directly"
+
+
+def test_learner_passes_nothing_on() -> None:
+    scenario = measured(a=90, b=10)
+    scenario.configuration = scenario.configuration.with_member(MemberRecord("a", "a", "", "a", voter=False))
+    assert scenario.chain() == "b > a"
+
+
+@pytest.mark.parametrize(("other_rate", "chain"), [(80, ["b", "a"]), (20, ["a", "b"])])
+def test_uploader_relays_only_if_the_other_link_is_slow(other_rate: int, chain: list[str]) -> None:
+    scenario = measured(a=100, b=other_rate)
+    scenario.links["a"] = scenario.links["a"]._replace(host="uploader")
+    assert scenario.peers.plan_chains("ab", "uploader") == [chain]
+
+
+def test_slow_disk_stays_last_after_it_has_caught_up() -> None:
+    scenario = measured(a=100, b=80)
+    scenario.backlog(a="+12", b="+10")
+    assert scenario.chain() == "a > b"
+    scenario.backlog(b="-10")
+    assert scenario.chain() == "b > a"
+    scenario.backlog(a="-12")
+    scenario.sleep("1e6")
+    assert scenario.chain() == "b > a"
+
+
+def test_chain_avoids_a_suspended_hop() -> None:
+    scenario = measured(a=40, b=30, c=20, d=10)
+    scenario.peers.record_hop_failure("b", "a", "no bytes arrive")
+    assert scenario.chain() == "a > c > b > d"
+
+
+def test_failing_hop_is_tried_less_and_less_often() -> None:
+    scenario = measured(a=10, b=10)
+    tried_s = []
+    for scenario.now_s in range(0, 10_000, 10):
+        if scenario.peers.plan_chains("ab"):
+            tried_s.append(scenario.now_s)
+            scenario.peers.record_hop_failure("a", "b", "no bytes arrive")
+    assert tried_s == [0, 30, 150, 630, 2550, 6150, 9750]
+
+
+def test_outdated_rates_are_measured_in_turn_and_rarely() -> None:
+    scenario = measured(a=10, b=10, c=10)
+    direct = []
+    for _ in range(200):
+        (chain,) = scenario.peers.plan_chains("abc")
+        for member in set("abc").difference(chain):
+            direct.append(member)
+            scenario.rate(**{member: "10"})
+            scenario.peers.record_large_chunk_stored(member)
+        scenario.rate(b="unknown", c="unknown")
+    assert direct == ["b", "c", "b"]
 
 
 if __name__ == "__main__":
     for transcript_path in TRANSCRIPTS:
-        transcript_path.write_text(asyncio.run(replay(transcript_path.read_text())))
+        transcript_path.write_text(replay(transcript_path.read_text()))

@@ -402,7 +402,7 @@ async def test_chunk_is_replaced_only_when_the_new_one_has_all_replicas(three: F
         lambda: three.leader.reader.run_query(find_compactable_inline_bytes, file.inode, file.size - LARGE) is None
     )
     await forget(three, *wrong)
-    three.leader.replicas.pusher.health.silence_timeout_s = 600
+    three.leader.replicas.peers.silence_timeout_s = 600
     block_puts(three, "n3")
     erasing = asyncio.create_task(run_erasure_rounds(three))
     try:

@@ -92,10 +92,10 @@ async def test_backlog_of_spilled_chunks_delays_no_fast_upload_and_is_reported_a
     slow = [asyncio.create_task(memory.acquire_for_spilled_chunk(size, ack_all=False)) for _ in range(5)]
     fast = asyncio.create_task(memory.acquire_for_caller(size, ack_all=False, timeout_s=None))
     await asyncio.sleep(0.15)
-    assert not sender.links.is_awaiting_active_transfer, "the queue has not advanced"
+    assert not sender.waits.is_awaiting_active_transfer, "the queue has not advanced"
     memory.release(size)
     await slow[0]
-    assert sender.links.is_awaiting_active_transfer
+    assert sender.waits.is_awaiting_active_transfer
     for following in (fast, *slow[1:]):
         memory.release_chunk(size, ack_all=False)
         await following

@@ -52,7 +52,7 @@ async def five(tmp_path: Path) -> AsyncIterator[FakeCluster]:
     async with fake_cluster(tmp_path, 5) as cluster:
         await place_evenly(cluster)
         for service in cluster.services.values():
-            service.replicas.pusher.health.silence_timeout_s = 60.0
+            service.replicas.peers.silence_timeout_s = 60.0
         yield cluster
 
 
@@ -100,7 +100,7 @@ async def test_substitute_stores_the_chunk_of_an_owner_that_is_down(five: FakeCl
 async def test_silent_owner_is_substituted_and_then_skipped(five: FakeCluster) -> None:
     data = _chunk_not_owned_by(five, "n1")
     silent, *_ = sorted(owners_of(five, hash_chunk(data)))
-    five.leader.replicas.pusher.health.silence_timeout_s = limits.CHUNK_SILENCE_S_MAX
+    five.leader.replicas.peers.silence_timeout_s = limits.CHUNK_SILENCE_S_MAX
     for kind in ("chunk.put", "chunk.add"):
         five.network.block(silent, kind)
     await five.put("/f", data)
@@ -119,7 +119,7 @@ async def test_under_replicated_chunk_gets_another_replica(five: FakeCluster) ->
     data = _chunk_not_owned_by(five, "n1")
     lost = min(owners_of(five, hash_chunk(data)))
     five.network.block(lost, "chunk.put")
-    five.leader.replicas.pusher.health.silence_timeout_s = 0.1
+    five.leader.replicas.peers.silence_timeout_s = 0.1
     five.leader.under_replicated.repair_delay_s = 0.0
     await five.put("/f", data)
     assert len(members_with(five, hash_chunk(data))) == 2
@@ -134,7 +134,7 @@ async def test_under_replicated_chunk_gets_another_replica(five: FakeCluster) ->
 async def test_write_succeeds_with_two_silent_owners(five: FakeCluster) -> None:
     data = _chunk_not_owned_by(five, "n1")
     silent = sorted(owners_of(five, hash_chunk(data)))[:2]
-    five.leader.replicas.pusher.health.silence_timeout_s = limits.CHUNK_SILENCE_S_MAX
+    five.leader.replicas.peers.silence_timeout_s = limits.CHUNK_SILENCE_S_MAX
     for name in silent:
         five.network.block(name, "chunk.put")
     await five.put("/f", data)
@@ -274,11 +274,11 @@ async def test_read_does_not_wait_for_a_silent_owner(five: FakeCluster) -> None:
     data = _chunk_owned_by(five, {"n2", "n3", "n4"})
     await five.put("/f", data)
     service = five.services["n1"]
-    service.replicas.pusher.health.silence_timeout_s = 0.1
+    service.replicas.peers.silence_timeout_s = 0.1
     first = service.replicas.fetcher.peers_by_ascending_preference(hash_chunk(data))[-1]
     five.network.block(first, "chunk.get")
     assert await five.read("n1", "/f") == data
-    assert service.replicas.pusher.health.unresponsive_members() == {first}
+    assert service.replicas.peers.skipped_by_reads() == {first}
     assert service.replicas.fetcher.peers_by_ascending_preference(hash_chunk(data))[0] == first
     five.network.unblock(first, "chunk.get")
 

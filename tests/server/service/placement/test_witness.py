@@ -36,7 +36,7 @@ async def three(tmp_path: Path) -> AsyncIterator[FakeCluster]:
         set_witness_room(cluster, 500 * MIB)
         await place(cluster, copies=2, witness="n3")
         for service in cluster.services.values():  # on a busy machine, a data node must not be passed over as slow
-            service.replicas.pusher.health.silence_timeout_s = 3600.0
+            service.replicas.peers.silence_timeout_s = 3600.0
         await cluster.services["n3"].witness.run_round()
         yield cluster
 

@@ -52,8 +52,9 @@ class ChunkSender:
         self._workers, self._clock, self._consensus = context.workers, context.clock, context.consensus
         self._grace_s = context.config.chunk_grace_s  # how long a peer retains an unreferenced chunk
         self._upload_expiry_s = context.config.upload_expiry_s
-        self.links = replicas.pusher.health.links
-        self.memory = UploadMemory(self.links)
+        self.peers = replicas.peers
+        self.waits = replicas.waits
+        self.memory = UploadMemory(self.waits)
         # upload id → replica transfers still in flight, each with its destination member
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
 
@@ -161,10 +162,9 @@ class ChunkSender:
         """Wait briefly for transfers to members. A member that takes longer gets no new chunks for a while, so that it
         does not also delay the next file."""
         if in_flight:
-            health = self._replicas.pusher.health
-            _, late = await asyncio.wait(in_flight, timeout=health.silence_timeout_s)
+            _, late = await asyncio.wait(in_flight, timeout=self.peers.silence_timeout_s)
             for task in late:
-                health.record_slow_replica(in_flight[task])
+                self.peers.record_late_replica(in_flight[task])
 
     @contextmanager
     def unwrap_exception_group(self) -> Iterator[None]:

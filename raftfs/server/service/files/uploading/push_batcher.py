@@ -67,7 +67,7 @@ class PushBatcher:
         batch.size += len(data)
         chunks_max = min(2 * self._pushing_chunks, limits.CHUNKS_SYNCED_TOGETHER)
         # On a slow link, a short frame overtakes the chunks of large uploads, and a batch would not.
-        if len(batch.chunks) >= chunks_max or (len(batch.chunks) == 1 and self._sender.links.members_with_slow_link()):
+        if len(batch.chunks) >= chunks_max or (len(batch.chunks) == 1 and self._sender.peers.slow_members()):
             self._close(timeout_s)
 
     def _close(self, timeout_s: float) -> None:

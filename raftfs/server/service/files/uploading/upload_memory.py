@@ -15,7 +15,7 @@ from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.server.service.caller import current_caller
-from raftfs.server.service.chunk_replication.link_monitor import LinkMonitor
+from raftfs.server.service.chunk_replication.transfer_waits import TransferWaits
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.upload_window import UploadWindow, needs_window
 
@@ -26,9 +26,9 @@ _QUEUED_NEW_UPLOADS_MAX: Final = 2
 class UploadMemory(WeightedSemaphore):
     """The bytes that all uploads buffer together. Callers take turns, however many uploads each of them has."""
 
-    def __init__(self, links: LinkMonitor) -> None:
+    def __init__(self, waits: TransferWaits) -> None:
         super().__init__(limits.UPLOADS_BYTES_MAX)
-        self._links = links
+        self._waits = waits
         self.window = UploadWindow()
         self.parked = WeightedSemaphore(limits.UPLOADS_PARKED_BYTES_MAX)
         """The chunks that hold memory, but no place in the window. They wait for chunks that have a place and need
@@ -42,13 +42,13 @@ class UploadMemory(WeightedSemaphore):
     async def acquire_for_caller(self, size: int, *, ack_all: bool, timeout_s: float | None) -> None:
         """Wait for memory, and until the links to the members can take the chunk. Raises Overloaded."""
         if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
-            await self._links.wait_for_bandwidth(ack_all=ack_all)
+            await self._waits.wait_for_bandwidth(ack_all=ack_all)
         if self._try_acquire_chunk(size, ack_all=ack_all):
             return
         if timeout_s is None:
             return await self._acquire_in_turn(size, ack_all=ack_all)
         try:
-            with self._links.track_transfer_wait(self._links.members_with_slow_link) as moved_s:
+            with self._waits.track_slow_link_wait() as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self._acquire_in_turn(size, ack_all=ack_all, is_new=True)
         except TimeoutError:
@@ -61,7 +61,7 @@ class UploadMemory(WeightedSemaphore):
     async def acquire_for_spilled_chunk(self, size: int, *, ack_all: bool) -> None:
         """Like ``acquire_for_caller``, but never fails. Hundreds of these chunks may be complete at once."""
         if size > limits.BUFFERED_BODY_BYTES_MAX:
-            await self._links.wait_for_bandwidth(ack_all=ack_all)
+            await self._waits.wait_for_bandwidth(ack_all=ack_all)
         await self._acquire_in_turn(size, ack_all=ack_all, is_spilled=True)
 
     def try_park_chunk(self, size: int, *, ack_all: bool) -> bool:
@@ -75,7 +75,7 @@ class UploadMemory(WeightedSemaphore):
     async def unpark_chunk(self, size: int, *, ack_all: bool) -> None:
         """Wait for a place in the window again, in turn with the spilled chunks. If cancelled, it stays parked."""
         if size > limits.BUFFERED_BODY_BYTES_MAX:
-            await self._links.wait_for_bandwidth(ack_all=ack_all)
+            await self._waits.wait_for_bandwidth(ack_all=ack_all)
         if needs_window(size, ack_all=ack_all):
             async with self._turn(is_windowed=True, is_spilled=True):
                 await self.window.acquire(size)
@@ -116,7 +116,7 @@ class UploadMemory(WeightedSemaphore):
         self._queued_for_window += is_windowed
         try:
             # While the queue advances, liveness probes tell the senders to wait, because a retry would lose its place.
-            with self._links.track_wait(lambda: min(self._advanced_s + limits.UPLOAD_QUEUE_STALL_S, now())):
+            with self._waits.track_wait(lambda: min(self._advanced_s + limits.UPLOAD_QUEUE_STALL_S, now())):
                 async with entrance if is_new and is_windowed else nullcontext(), turn:
                     yield
         finally:

@@ -659,9 +659,8 @@ class UploadService:
 
     async def _wait_for_upload_slot(self, write: WriteOptions) -> None:
         timeout_s = self._proposer.timeout_s(write.timeout_s)
-        links = self._sender.links
         try:
-            with links.track_transfer_wait(links.members_with_slow_link) as moved_s:
+            with self._sender.waits.track_slow_link_wait() as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self.slots.acquire(1)
         except TimeoutError:

@@ -1,0 +1,495 @@
+"""One record per peer, and all decisions that depend on it. No I/O; the clock is passed in.
+
+Transfers report events to ``PeerTable``, which answers three questions: who gets a chunk, along which chain, and
+whether the sender must wait. The answers affect only speed: ``write_quorum`` alone decides when a chunk is durable,
+and uses skipped members if it needs them. ``docs/design/peers.md`` explains the rules.
+"""
+
+from __future__ import annotations
+
+import enum
+import itertools
+import logging
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, Protocol
+
+from raftfs import limits
+from raftfs.common.net.overload import AdaptiveTimeout
+from raftfs.server.consensus import Configuration
+from raftfs.server.consensus.transport.link_state import BulkTransferState
+
+_log = logging.getLogger(__name__)
+
+# --- thresholds ------------------------------------------------------------------------------------------------------
+
+# Silence.
+_SILENCE_S: Final = limits.CHUNK_SILENCE_S_MAX
+_SKIP_S: Final = limits.CHUNK_PASSED_OVER_S  # how long an unresponsive or full member gets no new chunks
+_ACTIVITY_WINDOW_S: Final = 1.5  # a link stays active this long after bytes moved, to bridge a group's fsync
+_PATIENCE_S: Final = 1.0  # a chunk is watched for this long before its chain is changed
+_HOP_PATIENCE_S: Final = 2.0  # the first report of a pull takes two round trips
+
+# Rates.
+_SLOW_BYTES_PER_S: Final = limits.CHUNK_BYTES / _SILENCE_S
+_OUTPACED_FACTOR: Final = 4  # a slow link is avoided if another is this many times faster
+_BYPASS_FACTOR: Final = 3  # a relay is bypassed if the next member's link is this many times faster
+_BYTES_PER_S_MAX: Final = 125e6  # above 1 Gbit/s, the rate of one chunk reflects CPU scheduling rather than the link
+_CHUNKS_PER_MEASUREMENT: Final = 64
+
+# The order of a chain.
+_DELAYER_WEIGHT: Final = 0.5
+_UPLOADER_WEIGHT: Final = 0.6
+_BACKLOG_CHUNKS_MAX: Final = 4  # more than another member has
+
+# Hops, the links between neighbors in a chain.
+_HOP_MARGIN: Final = 0.7  # rates vary, and a hop that is about as fast as a direct transfer still relieves the leader
+_SUSPENSION_S_MIN: Final = 30.0
+_SUSPENSION_S_MAX: Final = 3600.0
+_SUSPENSION_GROWTH: Final = 4
+
+# Queues, as the time that a link needs to carry them.
+_QUEUED_S_MAX: Final = 2.0  # uploads pause above this
+_FETCH_QUEUE_S_MAX: Final = 4.0
+_TRAILING_S_MAX: Final = 10.0  # for replicas still in flight after their write succeeded
+
+
+class Links(Protocol):
+    """What the transport has observed. Reading it causes no I/O."""
+
+    def connected(self, peer: str) -> bool: ...
+    def link_state(self, peer: str) -> BulkTransferState: ...
+
+
+class Verdict(enum.Enum):
+    """A conclusion about a member that outlasts its evidence. The value is its consequence."""
+
+    UNRESPONSIVE = "is skipped by reads and new chunks"
+    FULL = "is skipped by new chunks"
+    UNCHAINED = "is left out of relay chains"
+
+
+class Suspension(NamedTuple):
+    until_s: float = -math.inf
+    duration_s: float = 0.0
+
+
+@dataclass
+class History:
+    """What this node has learned about a member."""
+
+    verdicts: dict[Verdict, float] = field(default_factory=dict)  # → when it expires
+    bytes_per_s: float = 0.0  # of the last direct transfer, however old; 0 until the link is measured
+    measured_turn: int = 0  # orders the members by the age of that rate
+    delayed_turn: int = 0  # orders the members by when they last delayed others; 0 if it never did
+    relayed_s: float = -math.inf  # when it last reported bytes from a relay
+    relayed_bytes_per_s: float | None = None  # in that report
+    hop_bytes_per_s: dict[str, float] = field(default_factory=dict)  # by source, as last reported
+    suspensions: dict[str, Suspension] = field(default_factory=dict)  # by the hop's other end, which has the same entry
+    ungrouped_until_s: float = -math.inf  # its release lacks ``chunk.add``, which is not tried again until then
+
+
+@dataclass
+class Peer:
+    """The record of a member. Each count is decremented by the transfer that incremented it."""
+
+    history: History = field(default_factory=History)
+    pending_requests: int = 0
+    waiting_since_s: float = 0.0  # its last response, or the request that ended an idle period
+    backlog: int = 0  # relayed chunks that have arrived there, and wait for its disk
+    trailing_bytes: int = 0  # in flight for writes that have already succeeded
+    queued_behind: Counter[str] = field(default_factory=Counter)  # first member of a chain → chunks that it waits for
+
+
+class WatchedChunk(NamedTuple):
+    """A chunk that has not reached a member of its chain yet. The times count only while the leader was running, so
+    that a pause of its own event loop is not blamed on a member."""
+
+    member: str
+    chain: Sequence[str]
+    source: str | None  # the member that it pulls from; None if the leader sends the bytes
+    size: int
+    is_ordered: bool
+    watched_s: float
+    idle_s: float  # since this chunk, or one ahead of it, last moved
+
+
+class PeerTable:
+    """The records of all members. This node has one too, because its own disk can be unresponsive."""
+
+    def __init__(
+        self,
+        me: str,
+        links: Links,
+        *,
+        now: Callable[[], float],
+        get_configuration: Callable[[], Configuration],
+        is_own_disk_full: Callable[[], bool],
+    ) -> None:
+        self._me = me
+        self._links = links
+        self._now = now
+        self._get_configuration = get_configuration
+        self._is_own_disk_full = is_own_disk_full
+        self._peers = defaultdict[str, Peer](Peer)
+        self._turns = itertools.count(1)
+        self._recent_latency = AdaptiveTimeout(now)  # of each chunk's fastest member
+        self._last_response_s = 0.0  # from any member
+        self._chunks_since_measurement = 0
+        self.silence_timeout_s = _SILENCE_S
+
+    def __repr__(self) -> str:
+        return f"<PeerTable of {self._me}, {len(self._peers)} records>"
+
+    def other_members(self) -> list[str]:
+        return [member.id for member in self._get_configuration().members if member.id != self._me]
+
+    def _records(self) -> defaultdict[str, Peer]:
+        return self._peers
+
+    def _history(self, member: str) -> History:
+        return self._records()[member].history
+
+    # --- events ------------------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def track_request(self, member: str) -> Iterator[None]:
+        """Count the ``with`` block as a pending request to the member, and a normal exit as its response."""
+        peer = self._records()[member]
+        if not peer.pending_requests:
+            peer.waiting_since_s = self._now()
+        peer.pending_requests += 1
+        try:
+            yield
+            peer.waiting_since_s = self._last_response_s = self._now()
+        finally:
+            peer.pending_requests -= 1
+
+    @contextmanager
+    def track_relay_wait(self, member: str, first: str) -> Iterator[None]:
+        """Count the ``with`` block as a chunk for the member that takes the link to ``first``."""
+        peer = self._records()[member]
+        peer.queued_behind[first] += 1
+        try:
+            yield
+        finally:
+            peer.queued_behind[first] -= 1
+
+    def record_relay_progress(self, member: str, source: str, bytes_per_s: float | None) -> None:
+        history = self._history(member)
+        history.relayed_s = self._now()
+        history.relayed_bytes_per_s = bytes_per_s
+        history.hop_bytes_per_s[source] = bytes_per_s or math.inf
+
+    def record_backlog(self, member: str, change: int) -> None:
+        self._records()[member].backlog += change
+
+    def record_trailing_bytes(self, member: str, change: int) -> None:
+        self._records()[member].trailing_bytes += change
+
+    def record_large_chunk_stored(self, member: str) -> None:
+        self._lift_verdict(member, Verdict.UNCHAINED)
+        self._update_rates([member])
+
+    def record_first_replica(self, took_s: float) -> None:
+        """Record the latency of the first member to store a chunk that was sent to several. It indicates the load."""
+        self._recent_latency.record_delay(took_s)
+
+    def record_late_replica(self, member: str) -> None:
+        """Record that a write waited ``silence_timeout_s`` for a member's replica. It is not held against the member
+        if all members are late, or if its link is slow (links are compared separately)."""
+        if self._load_allowance_s() < self.silence_timeout_s and not self.is_slow(member):
+            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+
+    def record_overtaken(self, member: str) -> None:
+        """Record that another member has served a read for which this one was asked first."""
+        if self.is_silent(member):
+            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+
+    def record_full(self, member: str) -> None:
+        self._pass_verdict(member, Verdict.FULL, _SKIP_S)
+
+    def record_group_rejected(self, member: str) -> None:
+        self._history(member).ungrouped_until_s = self._now() + limits.CHUNK_GROUPS_PAUSE_S
+
+    def record_hop_failure(self, source: str, member: str, reason: str) -> None:
+        """Avoid a hop for a while, and for longer each time that it fails again."""
+        now_s = self._now()
+        previous = self._history(member).suspensions.get(source, Suspension())
+        if now_s < previous.until_s:
+            return
+        duration_s = _SUSPENSION_S_MIN
+        if now_s < previous.until_s + _SUSPENSION_S_MAX:
+            duration_s = min(previous.duration_s * _SUSPENSION_GROWTH, _SUSPENSION_S_MAX)
+        suspension = Suspension(now_s + duration_s, duration_s)
+        self._history(member).suspensions[source] = suspension
+        self._history(source).suspensions[member] = suspension
+        _log.info("chunks are not relayed between %s and %s for a while: %s", source, member, reason)
+
+    def _record_delay(self, member: str) -> None:
+        self._history(member).delayed_turn = next(self._turns)
+
+    def _update_rates(self, members: Iterable[str]) -> None:
+        for member in members:
+            if rate := self._links.link_state(member).bytes_per_s:
+                history = self._history(member)
+                history.bytes_per_s = min(rate, _BYTES_PER_S_MAX)
+                history.measured_turn = next(self._turns)
+
+    # --- verdicts ----------------------------------------------------------------------------------------------------
+
+    def _pass_verdict(self, member: str, verdict: Verdict, duration_s: float) -> None:
+        self._history(member).verdicts[verdict] = self._now() + duration_s
+
+    def _lift_verdict(self, member: str, verdict: Verdict) -> None:
+        self._history(member).verdicts.pop(verdict, None)
+
+    def _members_with(self, verdict: Verdict) -> set[str]:
+        now_s = self._now()
+        records = self._records()
+        return {member for member, peer in records.items() if peer.history.verdicts.get(verdict, -math.inf) > now_s}
+
+    # --- progress and rates ------------------------------------------------------------------------------------------
+
+    def last_activity_s(self, members: Iterable[str]) -> float:
+        """Return when bytes last moved between this node and any of the members, directly or through a relay."""
+        latest_s = -math.inf
+        for member in members:
+            direct_s = self._links.link_state(member).last_activity_s
+            latest_s = max(latest_s, direct_s, self._history(member).relayed_s)
+        return latest_s
+
+    def is_recent_activity(self, moved_s: float) -> bool:
+        return self._now() - moved_s < _ACTIVITY_WINDOW_S
+
+    def is_silent(self, member: str) -> bool:
+        """Return True if the member owes a response, and has made no progress for ``silence_timeout_s``."""
+        if not self._records()[member].pending_requests:
+            return False
+        return self._now() - self._last_progress_s(member) >= self.silence_timeout_s
+
+    def _last_progress_s(self, member: str) -> float:
+        return max(self._records()[member].waiting_since_s, self.last_activity_s([member]))
+
+    def _load_allowance_s(self) -> float:
+        return limits.LATE_TIMES * self._recent_latency.recent_delay_s()
+
+    def is_slow(self, member: str) -> bool:
+        """Return True if the member's link carries less than one chunk per second."""
+        return self._recent_bytes_per_s(member) < _SLOW_BYTES_PER_S
+
+    def is_slow_and_active(self, member: str) -> bool:
+        return self._is_active(member) and self.is_slow(member)
+
+    def slow_members(self) -> list[str]:
+        return [*filter(self.is_slow, self.other_members())]
+
+    def _is_active(self, member: str) -> bool:
+        return self.is_recent_activity(self.last_activity_s([member]))
+
+    def _recent_bytes_per_s(self, member: str) -> float:
+        """Return the recent rate of transfers to the member; infinite if it is unknown."""
+        history = self._history(member)
+        rate = self._links.link_state(member).bytes_per_s
+        if rate is None and self._now() - history.relayed_s < _TRAILING_S_MAX:
+            rate = history.relayed_bytes_per_s
+        return rate or math.inf
+
+    def _recent_direct_rates(self) -> dict[str, float]:
+        rates = {member: self._links.link_state(member).bytes_per_s for member in self.other_members()}
+        return {member: rate for member, rate in rates.items() if rate is not None}
+
+    # --- who gets a chunk? -------------------------------------------------------------------------------------------
+
+    def skipped_by_writes(self) -> set[str]:
+        """Return the members that should get no new chunks now, if others can take them."""
+        return self._full_members() | self.skipped_by_reads()
+
+    def skipped_by_reads(self) -> set[str]:
+        """Return the members that are disconnected, were recently unresponsive, or have a much slower link."""
+        for member, peer in self._records().items():
+            if peer.pending_requests and self._is_silent_beyond_load(member):
+                self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+        disconnected = {member for member in self.other_members() if not self._links.connected(member)}
+        return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
+
+    def accepts_groups(self, member: str) -> bool:
+        return self._history(member).ungrouped_until_s < self._now()
+
+    def _full_members(self) -> set[str]:
+        full = self._members_with(Verdict.FULL)
+        if self._is_own_disk_full():
+            full.add(self._me)
+        return full
+
+    def _is_silent_beyond_load(self, member: str) -> bool:
+        since_s = self._last_progress_s(member)
+        timeout_s = self.silence_timeout_s
+        if self._last_response_s <= since_s:  # nobody responds, so the likely cause is load on all machines
+            timeout_s *= limits.LATE_WAITS_MAX
+        timeout_s += limits.GROUP_S_MAX  # the member may have waited this long for its fsync group to fill
+        return self._now() - since_s >= timeout_s + self._load_allowance_s()
+
+    def _outpaced_members(self) -> set[str]:
+        """Return the members whose link is slow, and much slower than another member's link."""
+        rates = self._recent_direct_rates()
+        best = max(rates.values(), default=0.0)
+        # Slow links often share one bottleneck, which they divide unevenly for a while.
+        factor: float = _OUTPACED_FACTOR * (2 if best < _SLOW_BYTES_PER_S else 1)
+        # A relay has this node's link to itself, whereas the other rates may date from a transfer to all members.
+        factor *= max(1, len(rates) / 2)
+        threshold = min(best / factor, _SLOW_BYTES_PER_S)
+        return {member for member, rate in rates.items() if rate < threshold}
+
+    # --- along which chain? ------------------------------------------------------------------------------------------
+
+    def plan_chains(self, targets: Sequence[str], origin: str | None = None) -> list[list[str]]:
+        """Return chains of at least two ``targets`` for a large chunk that the host ``origin`` uploads. The others get
+        it directly, which measures their links. The fastest member comes first, and one that has delayed others comes
+        last, where nobody waits for it."""
+        self._update_rates(targets)
+        members = self._choose_chain_members(targets)
+        lagging = [member for member in members if self._is_lagging(member, members)]
+        for member in lagging:
+            self._record_delay(member)
+        learners = set(members) - self._get_configuration().voters  # a quorum must not wait behind them
+        last = {*learners, *self._full_members(), *lagging}  # they pass nothing on
+        delayers = self._recent_delayers()
+
+        def rank(member: str) -> tuple[bool, float]:
+            rate = self._history(member).bytes_per_s
+            if member in delayers:
+                rate *= _DELAYER_WEIGHT
+            if self._links.link_state(member).host == origin:  # its link already carries the upload
+                rate *= _UPLOADER_WEIGHT
+            return member in last, -rate
+
+        waiting = sorted(members, key=rank)
+        chains = []
+        while waiting:
+            chain = [waiting.pop(0)]
+            while chain[-1] not in last:
+                reachable = [member for member in waiting if not self.is_hop_suspended(chain[-1], member)]
+                if not reachable:
+                    break
+                waiting.remove(reachable[0])
+                chain.append(reachable[0])
+            if len(chain) > 1:
+                chains.append(chain)
+        return chains
+
+    def is_hop_suspended(self, source: str, member: str) -> bool:
+        return self._now() < self._history(member).suspensions.get(source, Suspension()).until_s
+
+    def judge_relay(self, chunk: WatchedChunk) -> bool:
+        """Return True if the later members of the chain should bypass this one, which then counts as a delayer."""
+        later_members = chunk.chain[chunk.chain.index(chunk.member) + 1 :]
+        if chunk.watched_s < _PATIENCE_S or not later_members:
+            return False
+        if chunk.idle_s >= (_PATIENCE_S if chunk.source is None else _HOP_PATIENCE_S):
+            self._pass_verdict(chunk.member, Verdict.UNCHAINED, math.inf)
+        is_unchained = chunk.member in self._members_with(Verdict.UNCHAINED)
+        waits_for_disk = not chunk.is_ordered and self._is_lagging(chunk.member, later_members)
+        if is_unchained or waits_for_disk or self._is_relay_outpaced(chunk, later_members[0]):
+            _log.debug("a chunk bypasses %s after %g s without progress", chunk.member, chunk.idle_s)
+            self._record_delay(chunk.member)
+            return True
+        return False
+
+    def judge_hop(self, chunk: WatchedChunk) -> None:
+        """Suspend the chunk's hop if it carries nothing, or less than sending to the whole chain directly would."""
+        if chunk.watched_s < _PATIENCE_S or chunk.source is None or not chunk.is_ordered:
+            return
+        self._update_rates(chunk.chain)
+        history = self._history(chunk.member)
+        share = max(self._history(member).bytes_per_s for member in chunk.chain) / len(chunk.chain)
+        rate_min = _HOP_MARGIN * min(history.bytes_per_s, share)
+        is_overdue = chunk.watched_s * rate_min > chunk.size
+        if chunk.idle_s >= _HOP_PATIENCE_S:
+            self.record_hop_failure(chunk.source, chunk.member, "no bytes arrive")
+        elif is_overdue and history.hop_bytes_per_s.get(chunk.source, math.inf) < rate_min:
+            self.record_hop_failure(chunk.source, chunk.member, "a direct transfer is faster")
+
+    def _choose_chain_members(self, targets: Sequence[str]) -> list[str]:
+        # A very slow link takes little of the leader's bandwidth, and direct transfers keep measuring it.
+        outpaced = self._outpaced_members()
+        members = [
+            member
+            for member in targets
+            if self._links.link_state(member).can_relay and member not in outpaced and self._history(member).bytes_per_s
+        ]
+        if measured := self._choose_member_to_measure(members):
+            members.remove(measured)
+        unchained = self._members_with(Verdict.UNCHAINED)
+        return [member for member in members if member not in unchained]
+
+    def _choose_member_to_measure(self, members: Sequence[str]) -> str | None:
+        """Count a chunk. Now and then, return the member with the oldest outdated rate, to get the chunk directly.
+        At the end of a chain, a link that has recovered would never be noticed."""
+        self._chunks_since_measurement += 1
+        if self._chunks_since_measurement < _CHUNKS_PER_MEASUREMENT:
+            return None
+        outdated = [member for member in members if self._links.link_state(member).bytes_per_s is None]
+        if not outdated:
+            return None
+        self._chunks_since_measurement = 0
+        return min(outdated, key=lambda member: self._history(member).measured_turn)
+
+    def _recent_delayers(self) -> list[str]:
+        """Time does not clear a delayer, or it would delay writes again and again. Only a later delayer does."""
+        histories = {member: peer.history for member, peer in self._records().items()}
+        delayers = [member for member, history in histories.items() if history.delayed_turn]
+        delayers.sort(key=lambda member: -histories[member].delayed_turn)
+        measured_count = sum(history.bytes_per_s > 0 for history in histories.values())
+        return delayers[: measured_count // 2]
+
+    def _is_lagging(self, member: str, others: Collection[str]) -> bool:
+        """Return True if the member's disk is far behind that of one of the others."""
+        records = self._records()
+        return any(records[member].backlog > records[other].backlog + _BACKLOG_CHUNKS_MAX for other in others)
+
+    def _is_relay_outpaced(self, chunk: WatchedChunk, next_member: str) -> bool:
+        if chunk.source is not None:
+            return False
+        self._update_rates(chunk.chain)
+        busy_links = sum(self._links.link_state(member).queued_bytes > 0 for member in self.other_members())
+        rate = self._history(chunk.member).bytes_per_s
+        return rate * max(busy_links, 1) * _BYPASS_FACTOR < self._history(next_member).bytes_per_s
+
+    # --- must the sender wait? ---------------------------------------------------------------------------------------
+
+    def must_wait(self, *, ack_all: bool) -> bool:
+        """Return True if the links that a write needs (all links if ``ack_all``) cannot take another chunk now."""
+        voters = self._get_configuration().voters
+        members = [member for member in voters - {self._me} if self._links.connected(member)]
+        backed_up = set(filter(self._is_backed_up, members))
+        if not any(map(self._is_active, backed_up)):
+            return False  # if no bytes move, let the write time out
+        # The link to a member behind a relay is idle, but its chunks wait in the relay's queue.
+        records = self._records()
+        backed_up |= {member for member in members for first in backed_up if records[member].queued_behind[first]}
+        return ack_all or len(members) - len(backed_up) < len(voters) // 2
+
+    def free_trailing_bytes(self, member: str) -> float:
+        """Return how many more bytes may be in flight to a member for writes that have already succeeded."""
+        bytes_max = max(self._recent_bytes_per_s(member) * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES)
+        return min(bytes_max, limits.PEER_BYTES_TRAILING_MAX) - self._records()[member].trailing_bytes
+
+    def may_have_trailing_transfers(self) -> bool:
+        """Return True if chunks from the leader or a relay may still be under way, or waiting for this node's disk."""
+        return self._now() - self.last_activity_s(self.other_members()) < _TRAILING_S_MAX
+
+    def max_concurrent_fetches(self) -> int:
+        """Return how many chunks to fetch concurrently in the background. A read queues behind all of them."""
+        rates = self._recent_direct_rates()
+        if not rates:
+            return limits.CHUNK_TRANSFERS_AT_ONCE_MAX
+        chunks = int(max(rates.values()) * _FETCH_QUEUE_S_MAX / limits.CHUNK_BYTES)
+        return max(1, min(chunks, limits.CHUNK_TRANSFERS_AT_ONCE_MAX))
+
+    def _is_backed_up(self, member: str) -> bool:
+        link = self._links.link_state(member)
+        return link.queued_bytes > limits.CHUNK_BYTES and link.queued_s > _QUEUED_S_MAX
