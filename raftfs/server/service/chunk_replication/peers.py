@@ -265,11 +265,12 @@ class PeerTable:
     def is_recent_activity(self, moved_s: float) -> bool:
         return self._now() - moved_s < _ACTIVITY_WINDOW_S
 
-    def is_silent(self, member: str) -> bool:
-        """Return True if the member owes a response, and has made no progress for ``silence_timeout_s``."""
+    def is_silent(self, member: str, allowance_s: float = 0.0) -> bool:
+        """Return True if the member owes a response, and has neither responded nor moved bytes for
+        ``silence_timeout_s``. A decision that is costly if it is wrong waits ``allowance_s`` longer."""
         if not self._records()[member].pending_requests:
             return False
-        return self._now() - self._last_progress_s(member) >= self.silence_timeout_s
+        return self._now() - self._last_progress_s(member) >= self.silence_timeout_s + allowance_s
 
     def _last_progress_s(self, member: str) -> float:
         return max(self._records()[member].waiting_since_s, self.last_activity_s([member]))
@@ -311,7 +312,7 @@ class PeerTable:
     def skipped_by_reads(self) -> set[str]:
         """Return the members that are disconnected, were recently unresponsive, or have a much slower link."""
         for member, peer in self._records().items():
-            if peer.pending_requests and self._is_silent_beyond_load(member):
+            if peer.pending_requests and self.is_silent(member, self._skip_allowance_s(member)):
                 self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
         disconnected = {member for member in self.other_members() if not self._links.connected(member)}
         return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
@@ -325,13 +326,12 @@ class PeerTable:
             full.add(self._me)
         return full
 
-    def _is_silent_beyond_load(self, member: str) -> bool:
-        since_s = self._last_progress_s(member)
-        timeout_s = self.silence_timeout_s
-        if self._last_response_s <= since_s:  # nobody responds, so the likely cause is load on all machines
-            timeout_s *= limits.LATE_WAITS_MAX
-        timeout_s += limits.GROUP_S_MAX  # the member may have waited this long for its fsync group to fill
-        return self._now() - since_s >= timeout_s + self._load_allowance_s()
+    def _skip_allowance_s(self, member: str) -> float:
+        """Return how much of the member's silence may be due to load."""
+        allowance_s = limits.GROUP_S_MAX  # it may have waited this long for its fsync group to fill
+        if self._last_response_s <= self._last_progress_s(member):  # nobody responds, so all machines may be busy
+            allowance_s += (limits.LATE_WAITS_MAX - 1) * self.silence_timeout_s
+        return allowance_s + self._load_allowance_s()
 
     def _outpaced_members(self) -> set[str]:
         """Return the members whose link is slow, and much slower than another member's link."""
@@ -389,7 +389,8 @@ class PeerTable:
         later_members = chunk.chain[chunk.chain.index(chunk.member) + 1 :]
         if chunk.watched_s < _PATIENCE_S or not later_members:
             return False
-        if chunk.idle_s >= (_PATIENCE_S if chunk.source is None else _HOP_PATIENCE_S):
+        patience_s = _PATIENCE_S if chunk.source is None else _HOP_PATIENCE_S
+        if chunk.idle_s >= patience_s and self.is_silent(chunk.member):
             self._pass_verdict(chunk.member, Verdict.UNCHAINED, math.inf)
         is_unchained = chunk.member in self._members_with(Verdict.UNCHAINED)
         waits_for_disk = not chunk.is_ordered and self._is_lagging(chunk.member, later_members)
