@@ -35,8 +35,7 @@ _HOP_PATIENCE_S: Final = 2.0  # the first report of a pull takes two round trips
 
 # Rates.
 _SLOW_BYTES_PER_S: Final = limits.CHUNK_BYTES / _SILENCE_S
-_OUTPACED_FACTOR: Final = 4  # a slow link is avoided if another is this many times faster
-_BYPASS_FACTOR: Final = 3  # a relay is bypassed if the next member's link is this many times faster
+_OUTPACED_FACTOR: Final = 4  # a link is outpaced if another is this many times faster
 _BYTES_PER_S_MAX: Final = 125e6  # above 1 Gbit/s, the rate of one chunk reflects CPU scheduling rather than the link
 _CHUNKS_PER_MEASUREMENT: Final = 64
 
@@ -115,6 +114,12 @@ class WatchedChunk(NamedTuple):
     is_ordered: bool
     watched_s: float
     idle_s: float  # since this chunk, or one ahead of it, last moved
+
+
+def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float) -> bool:
+    """Return True if a link is much slower than another, even if it was measured while ``sharing`` transfers divided
+    the sender's bandwidth."""
+    return bytes_per_s * sharing * _OUTPACED_FACTOR < other_bytes_per_s
 
 
 class PeerTable:
@@ -337,12 +342,11 @@ class PeerTable:
         """Return the members whose link is slow, and much slower than another member's link."""
         rates = self._recent_direct_rates()
         best = max(rates.values(), default=0.0)
-        # Slow links often share one bottleneck, which they divide unevenly for a while.
-        factor: float = _OUTPACED_FACTOR * (2 if best < _SLOW_BYTES_PER_S else 1)
         # A relay has this node's link to itself, whereas the other rates may date from a transfer to all members.
-        factor *= max(1, len(rates) / 2)
-        threshold = min(best / factor, _SLOW_BYTES_PER_S)
-        return {member for member, rate in rates.items() if rate < threshold}
+        sharing = max(1, len(rates) / 2)
+        if best < _SLOW_BYTES_PER_S:  # slow links often share one bottleneck, which they divide unevenly for a while
+            sharing *= 2
+        return {member for member, rate in rates.items() if self.is_slow(member) and _is_outpaced(rate, best, sharing)}
 
     # --- along which chain? ------------------------------------------------------------------------------------------
 
@@ -458,7 +462,7 @@ class PeerTable:
         self._update_rates(chunk.chain)
         busy_links = sum(self._links.link_state(member).queued_bytes > 0 for member in self.other_members())
         rate = self._history(chunk.member).bytes_per_s
-        return rate * max(busy_links, 1) * _BYPASS_FACTOR < self._history(next_member).bytes_per_s
+        return _is_outpaced(rate, self._history(next_member).bytes_per_s, max(busy_links, 1))
 
     # --- must the sender wait? ---------------------------------------------------------------------------------------
 
