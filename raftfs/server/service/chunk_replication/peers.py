@@ -78,7 +78,7 @@ class Suspension(NamedTuple):
 
 @dataclass
 class History:
-    """What this node has learned about a member."""
+    """What this node has learned about a member. It is discarded when the member is replaced, moved or removed."""
 
     verdicts: dict[Verdict, float] = field(default_factory=dict)  # → when it expires
     bytes_per_s: float = 0.0  # of the last direct transfer, however old; 0 until the link is measured
@@ -140,6 +140,7 @@ class PeerTable:
         self._get_configuration = get_configuration
         self._is_own_disk_full = is_own_disk_full
         self._peers = defaultdict[str, Peer](Peer)
+        self._configuration = Configuration(())  # that the histories belong to
         self._turns = itertools.count(1)
         self._recent_latency = AdaptiveTimeout(now)  # of each chunk's fastest member
         self._last_response_s = 0.0  # from any member
@@ -153,7 +154,26 @@ class PeerTable:
         return [member.id for member in self._get_configuration().members if member.id != self._me]
 
     def _records(self) -> defaultdict[str, Peer]:
+        """Return the records, after resetting those of members that have been replaced. Nothing else reads them."""
+        configuration = self._get_configuration()
+        if configuration is not self._configuration:
+            previous = self._configuration
+            self._configuration = configuration
+            for old in previous.members:
+                new = configuration.get(old.id)
+                if new is None or (new.uuid, new.peer) != (old.uuid, old.peer):
+                    self._reset(old.id)
         return self._peers
+
+    def _reset(self, member: str) -> None:
+        """Discard the member's history. Its counts stay, because their transfers have yet to end."""
+        peer = self._peers[member]
+        for other in peer.history.suspensions:
+            del self._peers[other].history.suspensions[member]
+        for other_peer in self._peers.values():
+            other_peer.history.hop_bytes_per_s.pop(member, None)
+        peer.history = History()
+        peer.waiting_since_s = self._now()
 
     def _history(self, member: str) -> History:
         return self._records()[member].history
@@ -462,6 +482,8 @@ class PeerTable:
         self._update_rates(chunk.chain)
         busy_links = sum(self._links.link_state(member).queued_bytes > 0 for member in self.other_members())
         rate = self._history(chunk.member).bytes_per_s
+        if not rate:  # replaced since the chain was planned
+            return False
         return _is_outpaced(rate, self._history(next_member).bytes_per_s, max(busy_links, 1))
 
     # --- must the sender wait? ---------------------------------------------------------------------------------------

@@ -239,6 +239,33 @@ def test_failing_hop_is_tried_less_and_less_often() -> None:
     assert tried_s == [0, 30, 150, 630, 2550, 6150, 9750]
 
 
+@pytest.mark.parametrize(
+    ("record", "is_reset"),
+    [
+        (MemberRecord("a", "a", "", ""), True),
+        (MemberRecord("a", "another host", "", "a"), True),
+        (MemberRecord("a", "a", "another URL", "a", voter=False), False),
+        (MemberRecord("b", "b", "", "another directory"), False),
+    ],
+)
+def test_only_another_directory_or_address_resets_a_record(record: MemberRecord, is_reset: bool) -> None:
+    scenario = measured(a=10, b=10)
+    scenario.full("a")
+    scenario.configuration = scenario.configuration.with_member(record)
+    assert scenario.skipped_by_writes() == ("nobody" if is_reset else "a")
+
+
+def test_removed_member_is_forgotten_while_its_chunks_are_watched() -> None:
+    scenario = measured(a=10, b=10)
+    assert scenario.chain() == "a > b"
+    scenario.full("a")
+    scenario.members("b")
+    scenario.links.pop("a")
+    assert scenario.skipped_by_writes() == "nobody"
+    assert scenario.watch("a", chain="a>b", checks="4") == "keep waiting"
+    assert scenario.watch("a", chain="b>a", checks="8", idle="8") == "send to a directly"
+
+
 def test_outdated_rates_are_measured_in_turn_and_rarely() -> None:
     scenario = measured(a=10, b=10, c=10)
     direct = []
