@@ -64,11 +64,12 @@ class Links(Protocol):
 
 
 class Verdict(enum.Enum):
-    """A conclusion about a member that outlasts its evidence. The value is its consequence."""
+    """A conclusion about a member. The value describes it in the log."""
 
-    UNRESPONSIVE = "is skipped by reads and new chunks"
-    FULL = "is skipped by new chunks"
-    UNCHAINED = "is left out of relay chains"
+    UNRESPONSIVE = "skipped as unresponsive"  # by reads and new chunks
+    OUTPACED = "skipped for its slow link"  # by reads, new chunks and chains
+    FULL = "skipped as full"  # by new chunks
+    UNCHAINED = "left out of relay chains"
 
 
 class Suspension(NamedTuple):
@@ -114,6 +115,11 @@ class WatchedChunk(NamedTuple):
     is_ordered: bool
     watched_s: float
     idle_s: float  # since this chunk, or one ahead of it, last moved
+
+
+def _log_verdict(member: str, change: str, reason: str) -> None:
+    """Every change of a verdict passes here, but a renewal does not."""
+    _log.info("member %s %s: %s", member, change, reason)
 
 
 def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float) -> bool:
@@ -168,7 +174,12 @@ class PeerTable:
     def _reset(self, member: str) -> None:
         """Discard the member's history. Its counts stay, because their transfers have yet to end."""
         peer = self._peers[member]
-        for other in peer.history.suspensions:
+        reason = "it was replaced, moved or removed"
+        for verdict in [*peer.history.verdicts]:
+            self._lift_verdict(member, verdict, reason)
+        for other, suspension in peer.history.suspensions.items():
+            if self._now() < suspension.until_s:
+                _log_verdict(member, f"may exchange relayed chunks with {other} again", reason)
             del self._peers[other].history.suspensions[member]
         for other_peer in self._peers.values():
             other_peer.history.hop_bytes_per_s.pop(member, None)
@@ -216,7 +227,7 @@ class PeerTable:
         self._records()[member].trailing_bytes += change
 
     def record_large_chunk_stored(self, member: str) -> None:
-        self._lift_verdict(member, Verdict.UNCHAINED)
+        self._lift_verdict(member, Verdict.UNCHAINED, "it has stored a large chunk")
         self._update_rates([member])
 
     def record_first_replica(self, took_s: float) -> None:
@@ -227,15 +238,15 @@ class PeerTable:
         """Record that a write waited ``silence_timeout_s`` for a member's replica. It is not held against the member
         if all members are late, or if its link is slow (links are compared separately)."""
         if self._load_allowance_s() < self.silence_timeout_s and not self.is_slow(member):
-            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S, "a write waited too long for its replica")
 
     def record_overtaken(self, member: str) -> None:
         """Record that another member has served a read for which this one was asked first."""
         if self.is_silent(member):
-            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+            self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S, "it was silent during a read")
 
     def record_full(self, member: str) -> None:
-        self._pass_verdict(member, Verdict.FULL, _SKIP_S)
+        self._pass_verdict(member, Verdict.FULL, _SKIP_S, "it has no space for a chunk")
 
     def record_group_rejected(self, member: str) -> None:
         self._history(member).ungrouped_until_s = self._now() + limits.CHUNK_GROUPS_PAUSE_S
@@ -252,7 +263,7 @@ class PeerTable:
         suspension = Suspension(now_s + duration_s, duration_s)
         self._history(member).suspensions[source] = suspension
         self._history(source).suspensions[member] = suspension
-        _log.info("chunks are not relayed between %s and %s for a while: %s", source, member, reason)
+        _log_verdict(member, f"exchanges no relayed chunks with {source} for {duration_s:g} s", reason)
 
     def _record_delay(self, member: str) -> None:
         self._history(member).delayed_turn = next(self._turns)
@@ -266,16 +277,27 @@ class PeerTable:
 
     # --- verdicts ----------------------------------------------------------------------------------------------------
 
-    def _pass_verdict(self, member: str, verdict: Verdict, duration_s: float) -> None:
+    def _pass_verdict(self, member: str, verdict: Verdict, duration_s: float, reason: str) -> None:
+        if member not in self._members_with(verdict):
+            _log_verdict(member, f"is {verdict.value}", reason)
         self._history(member).verdicts[verdict] = self._now() + duration_s
 
-    def _lift_verdict(self, member: str, verdict: Verdict) -> None:
-        self._history(member).verdicts.pop(verdict, None)
+    def _lift_verdict(self, member: str, verdict: Verdict, reason: str) -> None:
+        if self._history(member).verdicts.pop(verdict, None) is not None:
+            _log_verdict(member, f"is no longer {verdict.value}", reason)
 
     def _members_with(self, verdict: Verdict) -> set[str]:
-        now_s = self._now()
-        records = self._records()
-        return {member for member, peer in records.items() if peer.history.verdicts.get(verdict, -math.inf) > now_s}
+        """Return the members that have the verdict, and lift it from those for which it has expired."""
+        members = set()
+        for member, peer in self._records().items():
+            until_s = peer.history.verdicts.get(verdict)
+            if until_s is None:
+                continue
+            if self._now() < until_s:
+                members.add(member)
+            else:
+                self._lift_verdict(member, verdict, "it is tried again")
+        return members
 
     # --- progress and rates ------------------------------------------------------------------------------------------
 
@@ -338,7 +360,7 @@ class PeerTable:
         """Return the members that are disconnected, were recently unresponsive, or have a much slower link."""
         for member, peer in self._records().items():
             if peer.pending_requests and self.is_silent(member, self._skip_allowance_s(member)):
-                self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S)
+                self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S, "it is silent")
         disconnected = {member for member in self.other_members() if not self._links.connected(member)}
         return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
 
@@ -366,7 +388,15 @@ class PeerTable:
         sharing = max(1, len(rates) / 2)
         if best < _SLOW_BYTES_PER_S:  # slow links often share one bottleneck, which they divide unevenly for a while
             sharing *= 2
-        return {member for member, rate in rates.items() if self.is_slow(member) and _is_outpaced(rate, best, sharing)}
+        outpaced = set()
+        for member, rate in rates.items():
+            if self.is_slow(member) and _is_outpaced(rate, best, sharing):
+                outpaced.add(member)
+                reason = f"it carries {rate / 1e6:.2f} MB/s, and another one {best / 1e6:.2f} MB/s"
+                self._pass_verdict(member, Verdict.OUTPACED, math.inf, reason)
+        for member in sorted(self._members_with(Verdict.OUTPACED) - outpaced):
+            self._lift_verdict(member, Verdict.OUTPACED, "no recent transfer shows that it is much slower than others")
+        return outpaced
 
     # --- along which chain? ------------------------------------------------------------------------------------------
 
@@ -415,7 +445,7 @@ class PeerTable:
             return False
         patience_s = _PATIENCE_S if chunk.source is None else _HOP_PATIENCE_S
         if chunk.idle_s >= patience_s and self.is_silent(chunk.member):
-            self._pass_verdict(chunk.member, Verdict.UNCHAINED, math.inf)
+            self._pass_verdict(chunk.member, Verdict.UNCHAINED, math.inf, "it is silent")
         is_unchained = chunk.member in self._members_with(Verdict.UNCHAINED)
         waits_for_disk = not chunk.is_ordered and self._is_lagging(chunk.member, later_members)
         if is_unchained or waits_for_disk or self._is_relay_outpaced(chunk, later_members[0]):

@@ -1,14 +1,16 @@
 """The decisions about peers, as transcripts: a changed heuristic is a diff of ``transcripts/*.txt``.
 
-Each line is an event or a question, named after a method of ``Scenario``. The decision follows ``=>``. Rates are in
-MB/s. To record the current decisions, run ``python -m tests.server.service.chunk_replication.test_peers``.
+Each line is an event or a question, named after a method of ``Scenario``. The decision follows ``=>``, and log
+messages are indented. Rates are in MB/s. To record the current decisions, run
+``python -m tests.server.service.chunk_replication.test_peers``.
 """
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
-from collections.abc import Iterable
-from contextlib import AbstractContextManager
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 import pytest
@@ -164,11 +166,28 @@ class Scenario:
         return ", ".join(decisions) or "keep waiting"
 
 
+@contextmanager
+def log_into(lines: list[str]) -> Iterator[None]:
+    logger = logging.getLogger(PeerTable.__module__)
+    handler = logging.Handler()
+    handler.emit = lambda record: lines.append(f"    {record.levelname} {record.getMessage()}")
+    level = logger.level
+    logger.setLevel(logging.INFO)
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+        logger.setLevel(level)
+
+
 def replay(transcript: str) -> str:
     """Return the transcript with the decisions that the code makes now."""
     scenario = Scenario()
     lines = []
     for line in transcript.splitlines():
+        if line.startswith(" "):
+            continue
         if not line or line.startswith("#"):
             lines.append(line)
             continue
@@ -176,14 +195,21 @@ def replay(transcript: str) -> str:
         name, *words = step.split()
         arguments = [word for word in words if "=" not in word]
         options = dict(word.split("=") for word in words if "=" in word)
-        decision = getattr(scenario, name)(*arguments, **options)
+        logged: list[str] = []
+        with log_into(logged):
+            decision = getattr(scenario, name)(*arguments, **options)
         lines.append(step if decision is None else f"{step:<44} => {decision}")
+        lines += logged
     return "\n".join(lines) + "\n"
 
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
 def test_decisions_match_the_transcript(path: Path) -> None:
     assert replay(path.read_text()) == path.read_text()
+
+
+def test_ordinary_day_logs_nothing() -> None:
+    assert "INFO" not in replay(Path(__file__).with_name("transcripts").joinpath("ordinary_day.txt").read_text())
 
 
 def measured(**rates: float) -> Scenario:
