@@ -2,7 +2,7 @@
 
 Transfers report events to ``PeerTable``, which answers three questions: who gets a chunk, along which chain, and
 whether the sender must wait. The answers affect only speed: ``write_quorum`` alone decides when a chunk is durable,
-and uses skipped members if it needs them. ``docs/design/peers.md`` explains the rules.
+and uses skipped members if it needs them. ``docs/design/relaying.md`` explains the rules.
 """
 
 from __future__ import annotations
@@ -122,6 +122,12 @@ def _log_verdict(member: str, change: str, reason: str) -> None:
     _log.info("member %s %s: %s", member, change, reason)
 
 
+def _identity(configuration: Configuration, member: str) -> tuple[str, str] | None:
+    """Return the member's data directory and address; None if it is not in the configuration."""
+    record = configuration.get(member)
+    return None if record is None else (record.uuid, record.peer)
+
+
 def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float) -> bool:
     """Return True if a link is much slower than another, even if it was measured while ``sharing`` transfers divided
     the sender's bandwidth."""
@@ -165,10 +171,9 @@ class PeerTable:
         if configuration is not self._configuration:
             previous = self._configuration
             self._configuration = configuration
-            for old in previous.members:
-                new = configuration.get(old.id)
-                if new is None or (new.uuid, new.peer) != (old.uuid, old.peer):
-                    self._reset(old.id)
+            for member in self._peers:
+                if _identity(previous, member) != _identity(configuration, member):
+                    self._reset(member)
         return self._peers
 
     def _reset(self, member: str) -> None:

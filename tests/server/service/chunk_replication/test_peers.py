@@ -292,6 +292,14 @@ def test_removed_member_is_forgotten_while_its_chunks_are_watched() -> None:
     assert scenario.watch("a", chain="b>a", checks="8", idle="8") == "send to a directly"
 
 
+def test_added_member_inherits_no_late_verdict_about_a_removed_one() -> None:
+    scenario = measured(a=10, b=10)
+    scenario.members("b")
+    scenario.late("a")
+    scenario.members("a", "b")
+    assert scenario.skipped_by_writes() == "nobody"
+
+
 def test_outdated_rates_are_measured_in_turn_and_rarely() -> None:
     scenario = measured(a=10, b=10, c=10)
     direct = []
