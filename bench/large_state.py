@@ -84,7 +84,7 @@ def _apply_puts(data_dir: Path, files: int, members: list[str]) -> tuple[int, in
             puts = [_encode_put(number, members) for number in numbers]
             results = state.apply(state.applied_index + 1, state.applied_term, puts)
             verify(all(result.code == commands.Code.CREATED for result in results), f"a put failed: {results[0]}")
-            state.wal.empty_if_too_large()
+            state.pacer.empty_if_too_large()
         state.apply(state.applied_index + 1, state.applied_term, [])
         state.wal.checkpoint()
         return state.applied_index, state.applied_term

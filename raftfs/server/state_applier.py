@@ -47,8 +47,8 @@ class StateApplier:
         # These entries were in the deferred transaction, and their clients already have the results.
         results: list[list[Any]] = [[] for entry in entries if entry.index <= self._state.applied_index]
         while rest := [(one.index, one.term, one.commands, one.configuration) for one in entries[len(results) :]]:
-            if self._state.wal.needs_emptying:
-                self._state.wal.empty_if_too_large()
+            if self._state.pacer.needs_emptying:
+                self._state.pacer.empty_if_too_large()
             if len(rest) > 1 and (applied := self._state.apply_together(rest)):
                 results += (entry_results for entry_results, _ in applied)
                 continue
@@ -107,12 +107,12 @@ class StateApplier:
 
     @property
     def needs_maintenance(self) -> bool:
-        return self._state.wal.needs_emptying
+        return self._state.pacer.needs_emptying
 
     def run_maintenance(self) -> None:
         self.commit_deferred()
         with self._state.activity:
-            self._state.wal.empty_if_too_large()
+            self._state.pacer.empty_if_too_large()
 
     def run_on_state_machine(self, work: Callable[[StateMachine], T]) -> T:
         self.commit_deferred()
@@ -122,4 +122,4 @@ class StateApplier:
     def checkpoint(self) -> None:
         self.commit_deferred()
         with self._state.activity:
-            self._state.wal.checkpoint()
+            self._state.wal.checkpoint(should_copy=self._state.pacer.can_copy_at_once())

@@ -226,6 +226,7 @@ READ_ONLY = {
     "undo/decisions",
     "undo/path_states",
     "undo/planning",
+    "upkeep/checkpoint_pacing",
     "upkeep/reclamation",
     "upkeep/wal",
     "upkeep/write_back",

@@ -247,8 +247,8 @@ class FakeLog:
         for index in range(machine.applied_index + 1, len(self.entries) + 1):
             term, command = self.entries[index - 1]
             last = machine.apply(index, term, [command])[0]
-            if machine.wal.needs_emptying:
-                machine.wal.empty_if_too_large()
+            if machine.pacer.needs_emptying:
+                machine.pacer.empty_if_too_large()
         return last
 
 

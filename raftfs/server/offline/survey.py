@@ -219,8 +219,8 @@ def _preview_state_after_entries(
 
 def _apply_and_describe_entry(state: StateMachine, entry: CommittedEntry) -> list[UnappliedChange]:
     results = state.apply(entry.index, entry.term, entry.commands, entry.configuration)
-    if state.wal.needs_emptying:
-        state.wal.empty_if_too_large()
+    if state.pacer.needs_emptying:
+        state.pacer.empty_if_too_large()
     if entry.configuration is not None:
         names = ", ".join(member.id for member in decode_configuration(entry.configuration).members)
         return [

@@ -34,12 +34,12 @@ def wipe_deleted_data(machine: StateMachine) -> Iterator[bool]:
     yield from (True for _ in machine.wiper.packs.scan())
     yield from _retry_until_wal_is_empty(machine)
     yield from (True for _ in machine.wiper.packs.wipe())
-    machine.wal.checkpoint()
+    machine.wal.checkpoint(should_copy=machine.pacer.can_copy_at_once())
 
 
 def _retry_until_wal_is_empty(machine: StateMachine) -> Iterator[bool]:
     while True:
         with suppress(StorageFull):
-            if machine.wal.empty_gradually():
+            if machine.pacer.empty_gradually():
                 return
         yield False

@@ -100,7 +100,7 @@ async def test_only_a_large_transaction_waits(three: FakeCluster) -> None:
 
 
 async def test_smaller_commands_share_what_one_checkpoint_writes(three: FakeCluster) -> None:
-    three.machines["n1"].wal.adapt_to_disk(lambda: 0.0)  # as after a start, when it assumes a hard disk
+    three.machines["n1"].pacer.adapt_to_disk(lambda: 0.0)  # as after a start, when it assumes a hard disk
     fitting = limits.STATE_CHECKPOINT_REGIONS_MIN - 40
     writes = [c.CommitFile(f"/second/{number}", 0, b"") for number in range(fitting + 1)]
     propose = three.leader.proposer.propose

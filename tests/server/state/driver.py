@@ -70,8 +70,8 @@ class Driver:
 
     def apply_entry(self, *envelopes: bytes) -> list[Result]:
         results = self.machine.apply(self.machine.applied_index + 1, 1, envelopes)
-        if self.machine.wal.needs_emptying:
-            self.machine.wal.empty_if_too_large()
+        if self.machine.pacer.needs_emptying:
+            self.machine.pacer.empty_if_too_large()
         return results
 
     def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimProgress:

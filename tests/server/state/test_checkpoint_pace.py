@@ -14,7 +14,7 @@ from tests.server.state.driver import Driver
 @pytest.mark.parametrize(("checkpoint_s", "is_growing"), [(0.01, True), (2.0, False)])
 def test_wal_grows_only_if_checkpoints_are_fast(driver: Driver, checkpoint_s: float, is_growing: bool) -> None:
     ticks = itertools.count()
-    driver.machine.wal.adapt_to_disk(lambda: next(ticks) * checkpoint_s)
+    driver.machine.pacer.adapt_to_disk(lambda: next(ticks) * checkpoint_s)
     emptied_at = []
     for number in range(1000):
         assert driver.put(f"/{number}", os.urandom(60_000)).code is Code.CREATED

@@ -32,7 +32,7 @@ def test_rehearsal_predicts_the_results_of_a_recorded_log(tmp_path: Path, entrie
             results = driver.machine.apply(index, entry.term, entry.commands, entry.configuration)
             assert predicted == results[: len(predicted)]
             assert driver.machine.state_hash.startswith(entry.state_hash_prefix)
-            driver.machine.wal.empty_if_too_large()
+            driver.machine.pacer.empty_if_too_large()
 
 
 def test_rehearsal_changes_no_file(driver: Driver) -> None:

@@ -17,7 +17,7 @@ from tests.server.state.driver import Driver
 @pytest.fixture(autouse=True)
 def scattered(driver: Driver) -> Iterator[None]:
     driver.put("/first")
-    driver.machine.wal.adapt_to_disk(lambda: 0.0)
+    driver.machine.pacer.adapt_to_disk(lambda: 0.0)
     with overridden(limits, STATE_REGION_BYTES=4096):
         yield
 
@@ -57,13 +57,13 @@ def test_wal_restores_the_pages_that_a_power_cut_loses(driver: Driver, tmp_path:
 def test_idle_member_finishes_the_checkpoint(driver: Driver) -> None:
     write_large_rows(driver, 600)
     assert not driver.machine.wal.is_empty()
-    driver.machine.wal.write_back.wait(None)
+    driver.machine.pacer.write_back.wait(None)
     driver.reclaim()
     assert driver.machine.wal.is_empty()
     assert driver.machine.integrity.verify_pages(1, 10_000)
 
 
 def test_nearly_full_disk_gets_its_space_back_at_once(driver: Driver) -> None:
-    driver.machine.wal.limit_size(2**20)
+    driver.machine.pacer.limit_size(2**20)
     write_large_rows(driver, 600)
     assert driver.machine.wal.is_empty()

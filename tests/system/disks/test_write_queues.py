@@ -105,18 +105,18 @@ def test_entries_are_applied_during_a_scattered_checkpoint(tmp_path: Path) -> No
         Driver(disk.path / "state.db") as driver,
         overridden(limits, STATE_REGION_BYTES=4096),
     ):
-        wal = driver.machine.wal
+        pacer = driver.machine.pacer
         driver.put("/first")
-        wal.adapt_to_disk(time.monotonic)
+        pacer.adapt_to_disk(time.monotonic)
         disk.set_model(DiskModel(latency_s=0.2))  # for each of more than 50 steps
         driver.do(c.Transaction([], writes))
         driver.put("/during")
-        assert not wal.work_off_backlog()  # another bulk command would wait
+        assert not pacer.work_off_backlog()  # another bulk command would wait
         disk.set_model(FAST)
-        wal.write_back.wait(None)
+        pacer.write_back.wait(None)
         before = disk.counters()
-        assert wal.work_off_backlog()
-        assert wal.is_empty()
+        assert pacer.work_off_backlog()
+        assert driver.machine.wal.is_empty()
         assert (disk.counters() - before).written_bytes < driver.path.stat().st_size / 2
 
 

@@ -6,13 +6,13 @@ import sys
 
 from raftfs import limits
 from raftfs.fault_injection.overrides import overridden
-from raftfs.server.state.upkeep import wal
+from raftfs.server.state.upkeep import checkpoint_pacing
 from raftfs_cli.main import main
 
 MESSAGE = "a gradual checkpoint begins"
 
 
-class ReportingWriteBack(wal.WriteBack):
+class ReportingWriteBack(checkpoint_pacing.WriteBack):
     def start(self, regions, clock):
         print(MESSAGE, file=sys.stderr, flush=True)
         super().start(regions, clock)
@@ -21,6 +21,6 @@ class ReportingWriteBack(wal.WriteBack):
 if __name__ == "__main__":
     with (
         overridden(limits, STATE_REGION_BYTES=4096, STATE_CHECKPOINT_REGIONS_MIN=8),
-        overridden(wal, _REGIONS_MAX=8, WriteBack=ReportingWriteBack),
+        overridden(checkpoint_pacing, _REGIONS_MAX=8, WriteBack=ReportingWriteBack),
     ):
         main()

@@ -32,7 +32,7 @@ class MemberPrefetcher:
     def __init__(self, context: ServiceContext, rehearser: Rehearser, state: StateMachine) -> None:
         self._context = context
         self._rehearser = rehearser
-        self._wal = state.wal
+        self._pacer = state.pacer
         self._writer = state.activity
         self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
         self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
@@ -45,7 +45,7 @@ class MemberPrefetcher:
 
     @property
     def regions_per_checkpoint(self) -> int:
-        return self._wal.regions_per_checkpoint
+        return self._pacer.regions_per_checkpoint
 
     @property
     def has_slow_writes(self) -> bool:
@@ -55,7 +55,7 @@ class MemberPrefetcher:
         """Return True if a slow disk has to read uncached parts of the database, or is still writing changed ones."""
         if self._is_closed:
             return False
-        if self._wal.write_back.is_running and self.has_slow_writes:
+        if self._pacer.write_back.is_running and self.has_slow_writes:
             return True
         if self._probe is None or self._probe_expires_s <= self._context.clock.monotonic():
             self._probe_expires_s = math.inf
@@ -106,7 +106,7 @@ class MemberPrefetcher:
     async def finish_checkpoint(self, deadline_s: float) -> None:
         """Without this wait, a series of commands would change pages faster than the disk writes them."""
         while not self._is_closed and self._context.clock.monotonic() <= deadline_s:
-            if await self._context.consensus.run_between_entries(lambda machine: machine.wal.work_off_backlog()):
+            if await self._context.consensus.run_between_entries(lambda machine: machine.pacer.work_off_backlog()):
                 return
             await asyncio.sleep(_BACKLOG_POLL_S)
 

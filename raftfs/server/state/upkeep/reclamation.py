@@ -14,6 +14,7 @@ from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.released_chunks import ChunkTurnover, ReleasedChunks
 from raftfs.server.state.storage.repacking import DiskPressure, ReclaimStepBudget, Repacker
 from raftfs.server.state.storage.schema import shrink_database_file, translate_error_or_abort
+from raftfs.server.state.upkeep.checkpoint_pacing import CheckpointPacer
 from raftfs.server.state.upkeep.wal import WriteAheadLog
 
 
@@ -27,12 +28,19 @@ class ReclaimProgress(Enum):
 
 class SpaceReclaimer:
     def __init__(
-        self, path: Path, db: StateConnection, packs: PackWriter, wal: WriteAheadLog, repacker: Repacker
+        self,
+        path: Path,
+        db: StateConnection,
+        packs: PackWriter,
+        wal: WriteAheadLog,
+        pacer: CheckpointPacer,
+        repacker: Repacker,
     ) -> None:
         self._path = path
         self._db = db
         self._packs = packs
         self._wal = wal
+        self._pacer = pacer
         self._repacker = repacker
         self._defragmenter = Defragmenter(db)
 
@@ -44,15 +52,15 @@ class SpaceReclaimer:
         CorruptData, or StorageFull, after which entries can still be applied and a later call may succeed.
         """
         usable = max(free_bytes // limits.RECLAIM_FREE_PARTS, PAGE_BYTES)
-        self._wal.limit_size(usable)
+        self._pacer.limit_size(usable)
         budget = ReclaimStepBudget(
             min(usable, limits.RECLAIM_STEP_BYTES), min(usable // PAGE_BYTES, limits.RECLAIM_STEP_ROWS)
         )
         is_urgent = pressure is not DiskPressure.NONE
         is_due = (
-            (is_urgent and not self._wal.is_empty()) or self._wal.is_too_large() or not self._packs.is_wal_droppable
+            (is_urgent and not self._wal.is_empty()) or self._pacer.is_too_large() or not self._packs.is_wal_droppable
         )
-        empty_wal = self._wal.empty if is_urgent else self._wal.empty_gradually
+        empty_wal = self._wal.empty if is_urgent else self._pacer.empty_gradually
         if is_due and not empty_wal():
             return ReclaimProgress.BLOCKED
         try:

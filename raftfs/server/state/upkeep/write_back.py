@@ -7,17 +7,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk import fsync, portability
 from raftfs.common.latency_window import LatencyWindow
-from raftfs.server.state.storage.active_format import active_format
-from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.page_checksums import region_of_page
-from raftfs.server.state.storage.schema import SQLITE_ERRORS, checkpoint_wal, open_reader, translate_error_or_abort
 from raftfs.server.state.storage.wal_checksums import WalChecksums
 
 _STEPS_PER_WINDOW: Final = 8  # an fsync of the log is several writes, each of which waits for a step
@@ -57,19 +53,6 @@ class PendingRegions:
 
     def _regions_of_frames(self, start: int, stop: int) -> set[int]:
         return {region_of_page(page) for page in self._wal.pages_of_frames(start, stop)}
-
-
-def copy_wal_to_page_cache(db: StateConnection, path: Path) -> None:
-    """Run a checkpoint that a reader keeps from copying the last frame. SQLite then neither syncs the database nor
-    reuses the WAL. Raises like ``checkpoint_wal``."""
-    try:
-        with closing(open_reader(path)) as reader:
-            reader.execute("BEGIN")
-            version = active_format(reader)
-            db.execute(f"PRAGMA user_version = {version}")  # adds a frame, and changes nothing
-            checkpoint_wal(db, path, wait=False)
-    except SQLITE_ERRORS as error:
-        raise translate_error_or_abort(path, error) from error
 
 
 class WriteBack:

@@ -38,7 +38,7 @@ async def during_prefetch(three: FakeCluster, work: Coroutine[None, None, object
 
     three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
     three.services["n2"].context.transport.set_handler(REHEARSAL_REQUEST, on_hint)
-    three.machines["n1"].wal.write_back.start([], hanging_clock)
+    three.machines["n1"].pacer.write_back.start([], hanging_clock)
     task = asyncio.create_task(work)
     await asyncio.wait_for(started.wait(), 20)
     three.clock.advance(5)

@@ -87,7 +87,7 @@ def test_busy_disk_gets_short_steps_that_skip_no_page(tmp_path: Path) -> None:
         live = write_and_forget(driver, [200], count=600)
         assert driver.machine.wal.try_empty()
         assert "state.db" in files_with_secret(tmp_path)
-        driver.machine.wal.adapt_to_disk(itertools.count().__next__)  # everything takes a second
+        driver.machine.pacer.adapt_to_disk(itertools.count().__next__)  # everything takes a second
         positions = [driver.machine.wiper.wipe_unused_page_space(None)]
         while positions[-1]:
             positions.append(driver.machine.wiper.wipe_unused_page_space(positions[-1]))
@@ -102,7 +102,7 @@ def test_fast_disk_wipes_several_regions_in_one_step(driver: Driver) -> None:
     write_and_forget(driver, [200], count=600)
     assert driver.machine.wal.try_empty()
     assert driver.path.stat().st_size > limits.STATE_REGION_BYTES
-    driver.machine.wal.adapt_to_disk(itertools.count(step=0.001).__next__)
+    driver.machine.pacer.adapt_to_disk(itertools.count(step=0.001).__next__)
     assert driver.machine.wiper.wipe_unused_page_space(None) == 0
 
 

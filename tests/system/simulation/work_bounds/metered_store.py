@@ -128,8 +128,8 @@ class MeteredStore:
 
     def _apply(self, envelopes: list[bytes]) -> list[c.Result]:
         results = self.machine.apply(self.machine.applied_index + 1, 1, envelopes)
-        if self.machine.wal.needs_emptying:
-            self.machine.wal.empty_if_too_large()
+        if self.machine.pacer.needs_emptying:
+            self.machine.pacer.empty_if_too_large()
         return results
 
     @contextmanager
