@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import fnmatch
 import re
 from collections import defaultdict
@@ -125,3 +126,39 @@ def test_names_on_each_page_exist(page: Path) -> None:
 def test_wrong_name_is_detected(right: str, wrong: str) -> None:
     assert missing_names(right) == []
     assert len(missing_names(wrong)) == 1
+
+
+def defined_names(file: Path) -> set[str]:
+    """Return the functions of a module, and its methods as ``Class.method``."""
+    functions = (ast.FunctionDef, ast.AsyncFunctionDef)
+    names = set()
+    for node in ast.parse(file.read_text(encoding="utf-8")).body:
+        if isinstance(node, functions):
+            names.add(node.name)
+        elif isinstance(node, ast.ClassDef):
+            names.update(f"{node.name}.{member.name}" for member in node.body if isinstance(member, functions))
+    return names
+
+
+def is_defined_in(step: str, path: str) -> bool:
+    files = [file for file in code_files() if file.is_relative_to(ROOT / "raftfs") and file.match(path)]
+    return len(files) == 1 and step in defined_names(files[0])
+
+
+def steps_and_files(diagrams: str) -> list[tuple[str, str]]:
+    """Return the function at the start of each line, and the word that follows it."""
+    return re.findall(r"(?m)^[A-Z ├└─]* (\w+[._]\w+) *(\S*)", diagrams)
+
+
+def test_each_step_of_a_request_is_in_the_file_beside_it() -> None:
+    page = (ROOT / "docs" / "design" / "requests.md").read_text(encoding="utf-8")
+    walks = page[page.index("## One write") : page.index("## Request paths")]
+    steps = steps_and_files("".join(re.findall(r"(?ms)^```text\n(.*?)^```", walks)))
+    assert {"Consensus.propose_nowait", "StateApplier.apply", "open_version"} <= {step for step, _ in steps}
+    assert [step for step, path in steps if not path or not is_defined_in(step, path)] == []
+
+
+@pytest.mark.parametrize("path", ["log/raft.py", "consensus/member.py"])
+def test_step_beside_the_wrong_file_is_detected(path: str) -> None:
+    assert is_defined_in("Raft.step", "core/raft.py")
+    assert not is_defined_in("Raft.step", path)
