@@ -87,6 +87,9 @@ class _Block(_Unentered):
 
 
 class _AsyncBlock(_Unentered):
+    def __await__(self) -> NoReturn:
+        raise TypeError(f"a {self._kind} cannot be awaited; use {self._usage}")
+
     async def __aenter__(self) -> Any:
         return await self._manager.__aenter__()
 

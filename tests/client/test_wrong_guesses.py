@@ -90,6 +90,12 @@ def test_use_without_with_says_so(kind: type, call: str) -> None:
     assert "ContextManager" not in str(caught.value)
 
 
+@pytest.mark.parametrize("call", ["lease('job')", "transaction()"])
+async def test_await_instead_of_with_says_so(fs: AsyncClient, call: str) -> None:
+    with pytest.raises(TypeError, match="in a `with` block: `async with fs"):
+        await eval(f"fs.{call}", {"fs": fs})
+
+
 async def test_write_with_a_lease_that_was_not_entered_says_so(fs: AsyncClient, blocking: Client, folder: str) -> None:
     with pytest.raises(errors.LeaseLost, match="`with` block"):
         await fs.mkdir(folder, lease=fs.lease(folder))

@@ -235,6 +235,13 @@ class AsyncLease(HeldLease):
     def __reduce__(self) -> tuple[Any, ...]:
         return _pickle_as_copy(self)
 
+    if not TYPE_CHECKING:
+
+        def __await__(self) -> Any:
+            raise TypeError(
+                "a lease cannot be awaited; use it in a `with` block: `async with fs.lease(name):`"
+            )
+
     async def __aenter__(self) -> Self:
         if self._renewal_task is not None:
             raise RuntimeError(f"the lease {self.name} can be entered only once: call `lease` again for a new one")
