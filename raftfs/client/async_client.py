@@ -33,7 +33,7 @@ from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
-from raftfs.client.http.sources import measure_rest
+from raftfs.client.http.sources import find_file_name, measure_rest
 from raftfs.client.local import durability, stored_links
 from raftfs.client.local import names as local_names
 from raftfs.client.namespaces import Namespaces
@@ -164,8 +164,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
         read, and InvalidRequest if it is modified during the upload.
         """
-        if isinstance(local, (str, PathLike)) and paths.has_trailing_slash(remote):
-            remote = paths.into_directory(remote, Path(local).name)
+        if paths.has_trailing_slash(remote) and (local_name := find_file_name(local)) is not None:
+            remote = paths.into_directory(remote, local_name)
         name = paths.normalize_file_target(remote, argument="remote")
         expected_size = None
         if isinstance(local, (str, PathLike)):
@@ -314,9 +314,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         target = LocalTarget(local, top, Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
         with self._new_holds() as holds:
-            return await download_tree(
-                self, target, progress, concurrency, consistency, revision, holds
-            )
+            return await download_tree(self, target, progress, concurrency, consistency, revision, holds)
 
 
 def _open_upload_source(local: StrPath, remote: str) -> Body:

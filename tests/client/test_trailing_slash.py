@@ -190,3 +190,13 @@ def test_retried_rename_gets_its_first_response(fs: Client, top: str, source: st
     first = send(fs, "POST", "/v1/rename", move, key)
     assert (first[0], first[1]["path"]) == (200, f"{top}/{moved}")
     assert send(fs, "POST", "/v1/rename", move, key) == first
+
+
+def test_open_file_keeps_its_name(fs: Client, top: str, tmp_path: Path) -> None:
+    for name in ("a", "b"):
+        (tmp_path / name).write_text(name)
+    with (tmp_path / "a").open("rb") as file:
+        fs.put(file, f"{top}/day/", parents=True)
+    with (tmp_path / "b").open("rb") as file, fs.transaction() as tx:
+        tx.put(file, f"{top}/day/")
+    assert {path: fs.read_text(f"{top}/{path}") for path in files_below(fs, top)} == {"day/a": "a", "day/b": "b"}

@@ -25,7 +25,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody, open_local_body, spool_to_seekable
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import json_request
-from raftfs.client.http.sources import can_rewind, iter_blocks
+from raftfs.client.http.sources import can_rewind, find_file_name, iter_blocks
 from raftfs.client.http.spool import Spool, StreamCopies
 from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
@@ -198,7 +198,8 @@ class Transaction:
             local = cast("StrPath", local)
             os.stat(local)
             body = Path(local)
-            remote = paths.into_directory(remote, body.name)
+        if (local_name := find_file_name(local)) is not None:
+            remote = paths.into_directory(remote, local_name)
         self._add_write(
             body,
             path=remote,

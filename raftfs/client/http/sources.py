@@ -10,6 +10,7 @@ import select
 import sys
 import time
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import IO, Final, cast
 
 from raftfs.limits import CLIENT_BLOCK_BYTES
@@ -76,6 +77,17 @@ def is_plain_file(file: object) -> bool:
     if type(file) in _BUFFERED_FILES:
         file = cast("io.BufferedReader", file).raw
     return type(file) in (io.FileIO, io.BytesIO)
+
+
+def find_file_name(source: object) -> str | None:
+    """Return the last component of a local path, or of the one from which a plain file was opened. Other objects have
+    no name, or one that says little about their data, such as that of the archive which they decompress."""
+    if isinstance(source, (str, os.PathLike)):
+        return Path(source).name
+    path = getattr(source, "name", None) if is_plain_file(source) else None
+    if isinstance(path, (str, os.PathLike)) and path != "<stdin>":
+        return Path(path).name
+    return None
 
 
 def measure_rest(file: IO[bytes]) -> int | None:
