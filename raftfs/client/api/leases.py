@@ -238,9 +238,7 @@ class AsyncLease(HeldLease):
     if not TYPE_CHECKING:
 
         def __await__(self) -> Any:
-            raise TypeError(
-                "a lease cannot be awaited; use it in a `with` block: `async with fs.lease(name):`"
-            )
+            raise TypeError("a lease cannot be awaited; use it in a `with` block: `async with fs.lease(name):`")
 
     async def __aenter__(self) -> Self:
         if self._renewal_task is not None:
