@@ -50,7 +50,7 @@ class _Page(_Response, Generic[T]):
 
     # Not a private attribute, which pydantic would compare, copy and pickle.
     __slots__ = ("_continuation",)
-    _ITEMS: ClassVar[str]  # the name of the field that has the items
+    __items_field__: ClassVar[str]  # older releases of pydantic reject a class variable with a private name
 
     if not TYPE_CHECKING:
 
@@ -75,7 +75,7 @@ class _Page(_Response, Generic[T]):
         return getattr(self, "next", None) is None
 
     def _own_items(self) -> list[T]:
-        items: list[T] = getattr(self, self._ITEMS)
+        items: list[T] = getattr(self, self.__items_field__)
         return items
 
     def _require_continuation(self, *, is_blocking: bool) -> _Continuation:
@@ -88,7 +88,8 @@ class _Page(_Response, Generic[T]):
             remedy = "AsyncClient must await them: use `async for`"
         else:
             remedy = "the blocking client cannot await them: use `for`"
-        raise TypeError(f"more pages follow, and {remedy}, or use `.{self._ITEMS}` for the items of this page alone")
+        field = self.__items_field__
+        raise TypeError(f"more pages follow, and {remedy}, or use `.{field}` for the items of this page alone")
 
     def _iter_pages(self) -> Iterator[Self]:
         page = self

@@ -180,7 +180,7 @@ class EntryList(_Page[Entry]):
     request has ``skip_pruned``.
     """
 
-    _ITEMS = "entries"
+    __items_field__ = "entries"
     entries: list[Entry]
     next: str | None
     revision: StoreRevision
@@ -207,7 +207,7 @@ class ExportPage(_Page[ExportEntry]):
     meaning as in ``EntryList``.
     """
 
-    _ITEMS = "entries"
+    __items_field__ = "entries"
     entries: list[ExportEntry]
     next: str | None
     revision: StoreRevision

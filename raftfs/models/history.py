@@ -82,7 +82,7 @@ class VersionList(_Page[Version]):
     ``pruned_histories``.
     """
 
-    _ITEMS = "versions"
+    __items_field__ = "versions"
     versions: list[Version]
     pruned_histories: list[PrunedHistory] = Field(default_factory=list)
     removals: list[Removal] = Field(default_factory=list)

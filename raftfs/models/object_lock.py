@@ -84,6 +84,6 @@ class LockedVersion(_Response):
 class LockedVersionList(_Page[LockedVersion]):
     """One page of locked versions, sorted by path. To get the next page, pass ``next`` as the ``cursor`` parameter."""
 
-    _ITEMS = "versions"
+    __items_field__ = "versions"
     versions: list[LockedVersion]
     next: str | None

@@ -133,7 +133,7 @@ class RejectedSignIn(_Response):
 class RejectedSignInList(_Page[RejectedSignIn]):
     """The latest rejected sign-ins, oldest first. ``unreachable``: the members whose rejections are missing."""
 
-    _ITEMS = "rejections"
+    __items_field__ = "rejections"
     rejections: list[RejectedSignIn]
     unreachable: list[str]
 

@@ -13,7 +13,7 @@ class ChangeList(_Page[WatchEvent]):
     """One page of an author's changes, newest first. ``next`` is the ``until`` of the following page, or null after the
     last one. A page can be empty without being the last. ``since`` is the revision from the request."""
 
-    _ITEMS = "events"
+    __items_field__ = "events"
     events: list[WatchEvent]
     next: StoreRevision | None
     since: StoreRevision
