@@ -55,6 +55,8 @@ _RENAMED: Final = {
     "server.api.access.policy_translation": "server.api.access.access_policy_translation",
     "server.api.files.locks": "server.api.files.file_locks",
     "server.datadir": "server.data_directory",
+    "server.service.chunk_replication.link_monitor": "server.service.chunk_replication.peers",
+    "server.service.chunk_replication.peer_health": "server.service.chunk_replication.peers",
     "server.service.files.locking": "server.service.files.file_locks",
     "server.service.repair.snapshot_download": "server.service.repair.state_snapshot_download",
     "server.service.repair.snapshot_installation": "server.service.repair.state_snapshot_installation",
