@@ -31,6 +31,7 @@ UNREDACTED = {
     # Encoded messages and log entries, which redaction would have to copy.
     "client.http.responses": "body",
     "common.disk.fsync": "data",
+    "common.disk.read_errors": "data rest",
     "common.http.body": "data",
     "common.http.connections.aiohttp_server": "data message queue",
     "common.http.connections.connection": "data first head",
@@ -57,6 +58,7 @@ UNREDACTED = {
     "server.frontend.forward": "response",
     "server.frontend.upstream": "body response value",
     # Conversions that do not wait.
+    "client.blocking.client": "result",
     "client.blocking.loop_thread": "task",
     "client.http.credentials": "token",
     "common.disk.text_files": "error",
