@@ -41,7 +41,9 @@ SKIPPED: dict[str, list[str]] = {
         "client/http/test_faults.py::test_put_resumes_the_unfinished_upload_of_an_earlier_process",
         "client/synchronization/test_local_sync.py::test_cancelled_download_of_a_large_file_is_resumed",
     ],
+    "needs web frameworks that scripts/wine.sh does not install": ["client/api/test_async_files.py"],
     "needs fork": [
+        "client/test_lazy_imports.py::test_child_uses_a_module_that_another_thread_was_importing_during_the_fork",
         "client/blocking/test_blocking.py::test_forked_child_opens_its_own_connections",
         "client/blocking/test_blocking.py::test_client_can_be_passed_to_a_process_pool",
         "fsspec/test_filesystem.py::test_filesystem_works_after_fork_and_exits_cleanly_without_close",
