@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.workers import Budget, Gauge
 
 
@@ -15,11 +16,12 @@ class WeightedSemaphore:
     for more than the limit gets the whole limit, so that it does not wait forever.
 
     With ``gauge``, the limit is a ``Budget`` for all workers of the server. A worker that holds nothing always gets one
-    request, because only its own releases wake its waiters.
+    request, because only its own releases wake its waiters. With ``waits``, the time in the queue is measured.
     """
 
-    def __init__(self, limit: int, gauge: Gauge | None = None) -> None:
+    def __init__(self, limit: int, gauge: Gauge | None = None, *, waits: LimitWaits | None = None) -> None:
         self._limit = limit
+        self._measure_wait = nullcontext if waits is None else waits.measure
         self._budget = None if gauge is None else Budget(gauge, limit)
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
         self.used = 0
@@ -57,7 +59,8 @@ class WeightedSemaphore:
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append((amount, waiter))
         try:
-            await waiter
+            with self._measure_wait():
+                await waiter
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():
                 self.release(amount)  # it was granted just as the caller was cancelled

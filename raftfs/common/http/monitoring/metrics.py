@@ -19,6 +19,7 @@ from raftfs.common.http.monitoring.process_metrics import ProcessMetrics
 from raftfs.common.http.monitoring.traffic import TrafficCounters
 from raftfs.common.http.monitoring.worker_metrics import collect_workers
 from raftfs.common.http.response import Response
+from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.tls import Credentials
 from raftfs.common.workers import Gauge, current_worker
 
@@ -68,6 +69,8 @@ class HttpMetrics(Collector):
         """Record the values that are not updated by requests, where other workers can read them."""
         for each in self.certificates:
             self._counters.record_process_total(each.reload_failures, "reload_failures", each.name)
+        for limit, total_s in wait_totals_s().items():
+            self._counters.record_process_total(total_s, "limit_waits", limit)
         if self._worker is not None:
             self._counters.record_process_total(time.process_time(), "cpu")
             self._worker.publish(Gauge.REQUESTS_IN_FLIGHT, self.in_flight)
@@ -80,6 +83,7 @@ class HttpMetrics(Collector):
             yield from collect_workers(self._worker.group, cpu_s=self._counters.totals("cpu")[()][0])
         yield GaugeMetricFamily("raftfs_http_requests_in_flight", "Number of HTTP requests in progress", in_flight)
         yield from self._collect_requests()
+        yield self._collect_limit_waits()
         yield from self._collect_certificates()
 
     def _collect_requests(self) -> Iterable[Metric]:
@@ -101,6 +105,13 @@ class HttpMetrics(Collector):
             received.add_metric(labels, sizes[0])
             sent.add_metric(labels, sizes[1])
         return [seconds, received, sent]
+
+    def _collect_limit_waits(self) -> Metric:
+        text = "Time that requests and their chunks have waited at this limit; its rate is the mean number that wait"
+        waits = CounterMetricFamily("raftfs_limit_wait_seconds", text, labels=["limit"])
+        for labels, row in self._counters.totals("limit_waits").items():
+            waits.add_metric(labels, row[0])
+        return waits
 
     def _collect_certificates(self) -> Iterable[Metric]:
         text = "Expiry time of the TLS certificate of new connections or of its CA, in seconds since the Unix epoch"
