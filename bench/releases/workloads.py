@@ -388,10 +388,17 @@ class Overwrites(Workload):
 
 
 class NeighborWrites(Workload):
+    """Transactions at a rate that every release sustains. Without pauses, the side that commits them faster would
+    carry more load, and look worse for it."""
+
+    _INTERVAL_S: Final = 0.25
+
     async def request(self, number: int) -> None:
+        next_s = time.perf_counter() + self._INTERVAL_S
         async with self.session.neighbor.transaction() as transaction:
             for key in range(20):
                 transaction.write(f"/neighbor/{self.directory}/{number}-{key}", b"data", parents=True)
+        await asyncio.sleep(next_s - time.perf_counter())
 
 
 class NeighborDenials(Workload):
