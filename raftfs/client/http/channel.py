@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 from weakref import WeakSet
 
 import aiohttp
@@ -41,6 +42,9 @@ from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
 
+if TYPE_CHECKING:
+    from raftfs.common.limit_waits import LimitWaits
+
 
 @dataclass(frozen=True)
 class Profile:
@@ -59,6 +63,7 @@ class Profile:
     prefers_local_member: bool = False
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
+    connection_waits: LimitWaits | None = None  # only a server has metrics
 
 
 class Channel:

@@ -8,9 +8,14 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
+from contextlib import nullcontext
+from typing import TYPE_CHECKING
 
 from raftfs.client.http.retry import CallDeadline
 from raftfs.errors import DeadlineExceeded
+
+if TYPE_CHECKING:
+    from raftfs.common.limit_waits import LimitWaits
 
 
 class NoFreeConnection(DeadlineExceeded):
@@ -18,10 +23,11 @@ class NoFreeConnection(DeadlineExceeded):
 
 
 class ConnectionLimiter:
-    """A FIFO semaphore for connections, bound to one event loop."""
+    """A FIFO semaphore for connections, bound to one event loop. With ``waits``, the time in the queue is measured."""
 
-    def __init__(self, permits: int) -> None:
+    def __init__(self, permits: int, waits: LimitWaits | None = None) -> None:
         self._permits = self._free = permits
+        self._measure_wait = nullcontext if waits is None else waits.measure
         self._waiters: deque[asyncio.Future[None]] = deque()
         self.last_activity_s = -math.inf
 
@@ -42,7 +48,8 @@ class ConnectionLimiter:
             while (
                 left_s := deadline.connection_wait_deadline_s(self.last_activity_s) - loop.time()
             ) > 0 and not waiter.done():
-                await asyncio.wait([waiter], timeout=left_s)
+                with self._measure_wait():
+                    await asyncio.wait([waiter], timeout=left_s)
             if left_s <= 0:
                 raise NoFreeConnection(
                     f"timed out waiting for a free connection: all {self._permits} connections of this client were "

@@ -510,7 +510,7 @@ class Transport:
         if kind not in self._limiters:
             is_transfer = kind in ("upload", "download")
             permits = self.channel.profile.transfers_max if is_transfer else limits.CLIENT_CONNECTIONS_MAX
-            self._limiters[kind] = ConnectionLimiter(permits)
+            self._limiters[kind] = ConnectionLimiter(permits, self.channel.profile.connection_waits)
         return self._limiters[kind]
 
     def _limiter_for(self, request: Request, *, long_body: bool) -> ConnectionLimiter:

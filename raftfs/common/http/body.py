@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing
 from typing import ClassVar, Final, Protocol
 
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.spool import Spool
 from raftfs.common.workers import Budget, Gauge
 from raftfs.errors import IncompleteBody, TooLarge
@@ -26,6 +27,7 @@ from raftfs.limits import (
 _CANNOT_RESEND: Final = "cannot resend the request body: it was already forwarded once and was too large to buffer"
 _MEMORY: Final = Budget(Gauge.BUFFERED_BODY_BYTES, BUFFERED_BODIES_BYTES_MAX)
 _MEMORY_POLL_S: Final = 0.05
+_MEMORY_WAITS: Final = waits_at("slow_body_memory")
 
 
 class BodySource(Protocol):
@@ -182,7 +184,8 @@ class RequestBody:
         while self.read_bytes > INLINE_BYTES_MAX and RequestBody.total_buffered.bytes > _MEMORY.limit // 2:
             if time.monotonic() > deadline_s:
                 return
-            await asyncio.sleep(_MEMORY_POLL_S)
+            with _MEMORY_WAITS.measure():
+                await asyncio.sleep(_MEMORY_POLL_S)
 
     @classmethod
     def is_memory_full(cls) -> bool:

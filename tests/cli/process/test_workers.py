@@ -11,10 +11,12 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+import boto3
 import pytest
+from botocore.config import Config
 
 from raftfs.common.net.tokens import make_token
 from raftfs.testing import LocalCluster
@@ -25,6 +27,7 @@ from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import address_of, send
 from tests.support.ports import free_address
 from tests.support.raw_http import request
+from tests.support.slow_http import start_request
 from tests.system.tls.invalid_certificates import valid_certificate
 
 pytestmark = pytest.mark.cluster
@@ -126,6 +129,37 @@ def test_all_workers_report_the_same_counters_which_survive_restarts(cluster: Lo
     assert scrape(cluster, name, denied) == 2
     assert scrape(cluster, name, "raftfs_worker_restarts_total") == 2
     assert scrape(cluster, name, "process_cpu_seconds_total") >= cpu_s
+
+
+def test_waits_of_all_workers_of_a_gateway_add_up(cluster: LocalCluster) -> None:
+    environment = cluster.s3_environment
+    s3 = boto3.client(
+        "s3",
+        endpoint_url=environment["AWS_ENDPOINT_URL"],
+        region_name="us-east-1",
+        aws_access_key_id=environment["AWS_ACCESS_KEY_ID"],
+        aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
+        config=Config(signature_version="s3v4"),
+    )
+    with closing(s3):
+        s3.create_bucket(Bucket="waits")
+        url = s3.generate_presigned_url("put_object", Params={"Bucket": "waits", "Key": "a"})
+
+    def waited_s() -> float:
+        return scrape(cluster, "s3", r'raftfs_limit_wait_seconds_total\{limit="admission_large_write"\}')
+
+    supervisor = cluster.process("s3")
+    assert supervisor is not None
+    wait_until("both workers", lambda: scrape(cluster, "s3", "raftfs_workers") == 2)
+    reported_s = waited_s()
+    for worker in two_workers(supervisor):
+        with frozen(worker), ExitStack() as stack:
+            before_s = waited_s()
+            assert before_s >= reported_s  # it includes the waits at the frozen worker
+            for _ in range(20):  # more than the window of an idle gateway
+                start_request(stack, "PUT", url, {}, 10_000_000)
+            wait_until("a longer wait", lambda before_s=before_s: waited_s() > before_s)
+            reported_s = waited_s()
 
 
 def test_gateway_metrics_need_a_valid_token_and_never_use_the_gateways(cluster: LocalCluster) -> None:

@@ -23,6 +23,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
+from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.tls import server_context
 from raftfs.common.protocol.routes import ROUTES
 from raftfs.errors import Overloaded
@@ -64,6 +65,28 @@ async def test_queued_request_is_served_whole(site: Site, request_class: Request
     assert (await sending).status == 200
     assert site.app.stored == {"/a": body}
     await until(lambda: not any(queue.window.running for queue in site.server.admission._queues.values()))
+
+
+@CLASSES
+@pytest.mark.parametrize("end", ["admission", "rejection"])
+async def test_wait_is_reported_for_its_class_until_it_ends(site: Site, request_class: RequestClass, end: str) -> None:
+    def totals_s() -> dict[str, float]:
+        return {limit: total_s for limit, total_s in wait_totals_s().items() if limit.startswith("admission_")}
+
+    site.fill(request_class)
+    before = totals_s()
+    _, writer = await site.connect()
+    writer.write(request("PUT", "/v1/files/a", Content_Length=str(SIZES[request_class])) + bytes(100))
+    await site.until_waiting(1)
+    if end == "admission":
+        site.open_up()
+    else:
+        site.server.admission.close()
+    await site.until_waiting(0)
+    after = totals_s()
+    assert [limit for limit in after if after[limit] > before[limit]] == [f"admission_{request_class.name.lower()}"]
+    await asyncio.sleep(0.02)
+    assert totals_s() == after
 
 
 @STYLES
@@ -231,6 +254,21 @@ async def test_full_class_delays_neither_other_classes_nor_health_checks_and_lea
     others = [put("a", bytes(300_000)), request("GET", "/v1/files/a"), request("GET", "/readyz")]
     for data in [*others, request("PATCH", "/v1/leases/a", b"{}"), request("DELETE", "/v1/uploads/" + "a" * 32)]:
         assert (await send_raw(site.url, data)).status == 200
+
+
+async def test_one_caller_of_a_gateway_cannot_fill_the_queues_of_a_node(site: Site) -> None:
+    site.fill(RequestClass.READ)
+    before_s = wait_totals_s()["gateway_connections"]
+    async with GatewayClient(site.url, direct=False) as store:
+        reads = [asyncio.create_task(store.stat("/a")) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
+        await site.until_waiting(limits.CLIENT_CONNECTIONS_MAX)
+        assert wait_totals_s()["gateway_connections"] == before_s
+        reads.append(asyncio.create_task(store.stat("/a")))
+        await until(lambda: wait_totals_s()["gateway_connections"] > before_s)
+        assert site.server.admission.waiting_count == limits.CLIENT_CONNECTIONS_MAX
+        for task in reads:
+            task.cancel()
+        await asyncio.gather(*reads, return_exceptions=True)
 
 
 async def test_readiness_probe_of_a_gateway_waits_in_no_queue(site: Site) -> None:

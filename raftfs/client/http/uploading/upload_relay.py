@@ -14,6 +14,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import send_staging_request
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.memory_budget import MemoryBudget
 from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.outgoing.upload_spool import UploadSpool
@@ -28,7 +29,9 @@ from raftfs.limits import (
 )
 
 _PART_QUEUE_STALL_S: Final = 8.0  # a client that is almost slow needs 6 s for the smallest part
-_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, _PART_QUEUE_STALL_S, gauge=Gauge.RELAYED_PART_BYTES)
+_part_memory: Final = MemoryBudget(
+    RELAYED_PARTS_BYTES_MAX, _PART_QUEUE_STALL_S, gauge=Gauge.RELAYED_PART_BYTES, waits=waits_at("gateway_part_memory")
+)
 
 
 class RelayedBody(SeekableBody):

@@ -14,6 +14,7 @@ from raftfs.common.http.admission.policy import RequestClass
 from raftfs.common.http.admission.wait_estimator import Sample, WaitEstimator
 from raftfs.common.http.admission.window import Window
 from raftfs.common.http.admission_ticket import Ticket
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.limits import ADMISSION_CHECK_S, ADMISSION_COUNTED_STRAINED_S
 
 log = logging.getLogger(__name__)
@@ -37,10 +38,11 @@ _FAR_LESS_FACTOR: Final = 10
 class ClassQueue:
     """Admits requests while the window has capacity. Owners take turns, each normally in FIFO order."""
 
-    def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop, waits: LimitWaits) -> None:
         self._description = request_class.value.description
         self._is_cheap = request_class.value.is_cheap
         self._loop = loop
+        self._waits = waits
         self.window = Window(request_class.value)
         self.owners: OrderedDict[str, OwnerQueue] = OrderedDict()  # in the order of their turns; none is empty
         self.waiting_count = 0
@@ -77,6 +79,7 @@ class ClassQueue:
             self.owners[ticket.owner] = OrderedDict()
         self.owners[ticket.owner][ticket] = None
         self.waiting_count += 1
+        self._waits.add_waiters(1)
         self.held_bytes += ticket.held_bytes
         self._impatient_count += _is_impatient(ticket)
         now_s = self._had_waiters_s = self._loop.time()
@@ -150,6 +153,7 @@ class ClassQueue:
         if not waiting:
             del self.owners[ticket.owner]
         self.waiting_count -= 1
+        self._waits.add_waiters(-1)
         self.held_bytes -= ticket.held_bytes
         self._impatient_count -= _is_impatient(ticket)
 

@@ -19,6 +19,7 @@ from raftfs.common.http.monitoring.metrics import HttpMetrics
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import Request
 from raftfs.common.http.response import EndlessResponse, Response
+from raftfs.common.limit_waits import LimitWaits, waits_at
 from raftfs.common.workers import per_worker
 from raftfs.errors import Overloaded
 from raftfs.limits import (
@@ -44,7 +45,8 @@ class AdmissionController:
         self._policy = policy
         self._metrics = metrics
         self._loop = asyncio.get_running_loop()
-        self._queues = {each: ClassQueue(each, self._loop) for each in RequestClass}
+        waits = _waits_by_class()
+        self._queues = {each: ClassQueue(each, self._loop, waits[each]) for each in RequestClass}
         self._reads = self._queues[RequestClass.READ]
         self._downloads = self._queues[RequestClass.DOWNLOAD]
         self._waiting_max = min(waiting_max, per_worker(QUEUED_REQUESTS_MAX))
@@ -183,6 +185,19 @@ class AdmissionController:
 
     def _count_rejection(self, method: str) -> None:
         self._metrics.observe("none", method, Overloaded.status, 0.0, 0, 0)
+
+
+def _waits_by_class() -> dict[RequestClass, LimitWaits]:
+    return {
+        RequestClass.SMALL_WRITE: waits_at("admission_small_write"),
+        RequestClass.MEDIUM_WRITE: waits_at("admission_medium_write"),
+        RequestClass.LARGE_WRITE: waits_at("admission_large_write"),
+        RequestClass.CONTINUED_WRITE: waits_at("admission_continued_write"),
+        RequestClass.READ: waits_at("admission_read"),
+        RequestClass.DOWNLOAD: waits_at("admission_download"),
+        RequestClass.LISTING: waits_at("admission_listing"),
+        RequestClass.OTHER: waits_at("admission_other"),
+    }
 
 
 def _stated_timeout_s(headers: Headers) -> float:
