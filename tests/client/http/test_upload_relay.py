@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncIterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
 from raftfs.client.http.uploading.upload_relay import RelayedBody
+from raftfs.common.limit_waits import wait_totals_s
 from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.limits import RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.limits import PART_BYTES_MIN, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
 
 PART_BYTES = RELAYED_PARTS_BYTES_MAX // 2
 SAMPLE = bytes(SLOW_CLIENT_BLOCK_BYTES)
@@ -71,3 +72,33 @@ async def test_stream_of_the_wrong_length_is_rejected(excess_bytes: int) -> None
 
     with closing(body), pytest.raises(InvalidRequest):
         await send()
+
+
+async def test_uploads_beyond_the_memory_wait_and_one_under_way_overtakes_them() -> None:
+    def open_body() -> RelayedBody:
+        return stack.enter_context(closing(RelayedBody(pieces(b""), 2 * PART_BYTES_MIN + 1)))
+
+    async def start_part(body: RelayedBody) -> asyncio.Task[None]:
+        starting = asyncio.create_task(body.start_next_part())
+        await asyncio.sleep(0.001)
+        return starting
+
+    before_s = wait_totals_s()["gateway_part_memory"]
+    with ExitStack() as stack:
+        admitted = []
+        while sum(body.size for body in admitted) + PART_BYTES_MIN <= RELAYED_PARTS_BYTES_MAX:
+            admitted.append(open_body())
+            await admitted[-1].start_next_part()
+        assert wait_totals_s()["gateway_part_memory"] == before_s
+        new = [await start_part(open_body()) for _ in range(5)]
+        assert not any(starting.done() for starting in new)
+        assert wait_totals_s()["gateway_part_memory"] > before_s
+
+        continuing = await start_part(admitted.pop())
+        admitted.pop().close()
+        await asyncio.sleep(0.001)
+        assert continuing.done()
+        assert sum(starting.done() for starting in new) == 1
+        for starting in new:
+            starting.cancel()
+        await asyncio.wait(new)

@@ -11,11 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.common.disk import spill as spill_module
 from raftfs.common.disk.spill import SPILL_POOL
+from raftfs.common.limit_waits import wait_totals_s
+from raftfs.common.net import spool as spool_module
 from raftfs.common.net.client_pace import ClientPace
-from raftfs.common.net.spool import Spool
+from raftfs.common.net.spool import ALL_SPOOLS, Spool
 from raftfs.errors import Unavailable
-from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES, SPILL_THREADS
+from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES, SPILL_THREADS, WRITE_SLICE_BYTES
 from tests.support.three_services import until
 
 DATA = random.Random(1).randbytes(6_000_000)
@@ -83,6 +86,59 @@ async def test_finished_transfer_leaves_no_data_in_a_file_that_is_still_in_use(
         finished.close()
         await until(lambda: file.read_bytes() == kept + bytes(len(secret)))
         assert await lasting.read_all() == kept
+
+
+@pytest.mark.parametrize("reason", ["size of the file", "free space"])
+async def test_file_stops_growing_at_its_limit_and_no_byte_is_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    size = 2 * SLOW_CLIENT_BLOCK_BYTES
+    with closing(Spool()) as spool:
+        spool.append(DATA[:size])
+        await spill(spool)
+        if reason == "free space":
+            monkeypatch.setattr(spill_module, "SPILL_FREE_BYTES_MIN", 1 << 62)
+        else:
+            monkeypatch.setattr(spill_module._SPACE, "total", size)
+        spool.append(DATA[size : 2 * size])
+        await until(lambda: spool.is_stuck or ALL_SPOOLS.memory_bytes == 0)
+        (file,) = (link for link in Path("/proc/self/fd").iterdir() if link.resolve().parent == tmp_path)
+        assert file.stat().st_size == size
+        assert await spool.read_all() == DATA[: 2 * size]
+
+
+async def test_fast_client_is_spilled_once_the_spools_use_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(spool_module._MEMORY, "total", len(DATA))
+    with closing(Spool()) as first, closing(Spool()) as second:
+        first.append(DATA[1:])
+        second.append(DATA)
+        assert (first.is_spilling, second.is_spilling) == (False, True)
+        await until(lambda: ALL_SPOOLS.memory_bytes < len(DATA) + SLOW_CLIENT_BLOCK_BYTES)
+        assert await second.read_all() == DATA
+
+
+async def test_client_waits_for_a_disk_that_is_slower() -> None:
+    async def read() -> bytes:
+        return DATA[:WRITE_SLICE_BYTES]
+
+    async def receive_all() -> None:
+        for _ in range(20):
+            await spool.receive(read)
+
+    before_s = wait_totals_s()["spill_disk"]
+    disk_is_ready = threading.Event()
+    for _ in range(SPILL_THREADS):
+        SPILL_POOL.submit(disk_is_ready.wait, 30)
+    with closing(Spool()) as spool:
+        spool.spill()
+        receiving = asyncio.create_task(receive_all())
+        await asyncio.sleep(0.01)
+        received_bytes = spool.end
+        disk_is_ready.set()
+        await receiving
+    assert received_bytes <= 2 * WRITE_SLICE_BYTES
+    assert wait_totals_s()["spill_disk"] > before_s
 
 
 async def test_client_is_slow_while_it_stalls_and_fast_once_it_has_caught_up() -> None:

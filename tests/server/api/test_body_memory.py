@@ -11,6 +11,7 @@ import aiohttp
 import pytest
 
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
+from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.errors import IncompleteBody
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, INLINE_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
@@ -127,4 +128,20 @@ async def test_second_reader_fails_instead_of_skipping_what_the_first_one_stream
         assert await anext(abandoned) == b"middle"
     with pytest.raises(IncompleteBody, match="cannot resend"):
         await anext(retry)
+    body.release()
+
+
+async def test_slow_body_stays_on_the_disk_until_there_is_memory_for_it() -> None:
+    piece, client = bytes(4 * SLOW_CLIENT_BLOCK_BYTES), _Client()
+    body = RequestBody(2 * len(piece), client)
+    before_s = wait_totals_s()["slow_body_memory"]
+    client.put_nowait(piece)
+    reading = asyncio.create_task(body.read_all(_SIZE))
+    await _until_it_waits(body, len(piece))
+    await until(lambda: RequestBody.total_buffered.bytes == 0)
+    with _other_requests_use_up_the_limit():
+        client.put_nowait(piece)
+        await until(lambda: reading.done() or wait_totals_s()["slow_body_memory"] > before_s)
+        assert RequestBody.total_buffered.bytes == BUFFERED_BODIES_BYTES_MAX
+    assert await reading == 2 * piece
     body.release()

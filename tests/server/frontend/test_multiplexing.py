@@ -19,6 +19,7 @@ from raftfs.common.outgoing.sessions import read_body
 from raftfs.common.protocol.multiplexing_protocol import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
 from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.server.frontend.conftest import OpenFrontend
+from tests.support.three_services import until
 
 LONG_BODY_BYTES = 100_000
 
@@ -195,6 +196,22 @@ async def test_invalid_frame_closes_the_connection(protocol: str) -> None:
             writer.close()
         async with aiohttp.ClientSession() as http, http.get(server.url + UPGRADE_TARGET) as response:
             assert response.status == 404
+
+
+async def test_server_stops_reading_from_a_sender_with_too_many_requests_in_flight(upstream: Upstream) -> None:
+    node = EchoNode()
+    async with HttpServer(node, "127.0.0.1:0", grace_s=0.1) as server:
+        await wait_until_multiplexed(upstream, server.url)
+        connection = upstream.fast_path_connection(server.url)
+        node.may_respond.clear()
+        send = partial(connection.request, "GET", "/livez", {}, b"")  # admission control does not limit this route
+        requests = [asyncio.create_task(send()) for _ in range(limits.FRAMED_REQUESTS_MAX)]
+        await until(lambda: node.metrics.in_flight == limits.FRAMED_REQUESTS_MAX)
+        requests.append(asyncio.create_task(send()))
+        await asyncio.sleep(0.05)
+        assert node.metrics.in_flight == limits.FRAMED_REQUESTS_MAX
+        node.may_respond.set()
+        assert {response.status for response in await asyncio.gather(*requests)} == {200}
 
 
 async def test_older_node_gets_the_frame_protocol_that_it_supports(upstream: Upstream) -> None:
