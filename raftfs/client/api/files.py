@@ -559,7 +559,7 @@ class FileOperationsMixin(ListingMixin):
             if paths.has_trailing_slash(target):
                 from raftfs.client.api.directory_targets import rename_or_copy  # kept out of a client's start-up
 
-                return await rename_or_copy(self, move, headers, timeout, is_copy=route == "/v1/copy")
+                return await rename_or_copy(self, route, move, headers, timeout)
             return await self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
 
     async def set_metadata(

@@ -170,19 +170,9 @@ async def append_in_transaction(
         result = await client._fetch_json(sent, models.transactions.TransactionResult)
     except UploadNotFound as error:  # during an upgrade, a newer leader may have applied the first request
         raise UnknownOutcome(f"the append may or may not have been applied: {error.detail}") from error
-    return await fetch_committed_entry(stat, path, result, request.timeout_s)
-
-
-async def fetch_committed_entry(
-    stat: Callable[..., Awaitable[Entry]],
-    path: str,
-    result: models.transactions.TransactionResult,
-    timeout: float | None,
-) -> Entry:
-    """Return the entry that the only operation of a transaction has put at ``path``."""
     try:
-        return await stat(path, revision=result.revision, timeout=timeout)
-    except RaftfsError:  # such as Forbidden for a token that may only write; the write itself has succeeded
+        return await stat(path, revision=result.revision, timeout=request.timeout_s)
+    except RaftfsError:  # such as Forbidden for a token that may only write; the append itself has succeeded
         now_ms = round(time.time() * 1000)
         known = result.results[0].model_dump()
         return Entry(path=path, name=paths.split(path)[1], created_ms=now_ms, modified_ms=now_ms, **known)

@@ -12,7 +12,6 @@ from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash, split
 from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
-from raftfs.common.revisions import StoreRevision
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
 from raftfs.models import CopyRequest, EntryType, MoveRequest, PublicRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
@@ -48,13 +47,12 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
-from raftfs.server.service.files.directory_targets import find_type, resolve_undelete_target
+from raftfs.server.service.files.directory_targets import find_moved_entry, find_type, resolve_undelete_target
 from raftfs.server.service.files.former_bucket_guard import require_source_in_present_bucket
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.undeletion import undo_last_deletion
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation, Result
-from raftfs.server.state.reads.entries import stat_path
 
 _WRITE_ERRORS: Final = (
     errors.NotFound,
@@ -119,8 +117,11 @@ class TransactionRoutes(RouteGroup):
         target = command.target
         if not result.operations[0].is_directory:  # a retry no longer finds the source, so only the result tells
             target = into_directory(body.target, split(command.source)[1])
-        revision = StoreRevision(result.revision)
-        stat = await self.service.list_thread.call_repeatable(lambda one: one.run_query(stat_path, target, revision))
+        stat = await self.service.list_thread.call_repeatable(
+            lambda reader: reader.run_query(find_moved_entry, target, result)
+        )
+        if stat is None:
+            raise errors.UnknownOutcome(f"{target} was written, but is gone again, and its history was pruned")
         return msgspec.structs.replace(result, stat=stat, operations=[])
 
     @json_write_endpoint(

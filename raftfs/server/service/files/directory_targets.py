@@ -1,4 +1,4 @@
-"""Looks up the sources of writes whose target ends with a slash; see ``raftfs.models.directory_targets``."""
+"""Looks up the entries of writes whose target ends with a slash; see ``raftfs.models.directory_targets``."""
 
 from __future__ import annotations
 
@@ -7,9 +7,13 @@ from itertools import islice
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.revisions import StoreRevision
 from raftfs.errors import Pruned
 from raftfs.models import EntryType
+from raftfs.server.state.commands import Result, Stat
 from raftfs.server.state.queries.path_history import name_bindings
+from raftfs.server.state.reads.connection import ReadConnection
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.revision_spans import effective_read_revision
@@ -42,3 +46,15 @@ def _restores_directory(db: sqlite3.Connection, path: str, revision: int | None)
     except Pruned:  # only a file has versions that outlast its history
         return False
     return found is not None and found.is_directory
+
+
+def find_moved_entry(db: ReadConnection, target: str, result: Result) -> Stat | None:
+    """Return the entry that the only operation of a transaction has put at ``target``. If that revision was pruned,
+    as it may be for a retry, return the same entry as it is now, or None if it is no longer there."""
+    try:
+        return stat_path(db, target, StoreRevision(result.revision))
+    except Pruned:
+        present = stat_path(db, target)
+    if present is None or present.inode != result.operations[0].inode:
+        return None
+    return present

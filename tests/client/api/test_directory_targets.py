@@ -1,0 +1,122 @@
+"""A rename or copy to ``dir/`` while other clients change its source, or the cluster fails."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+
+from raftfs import AsyncClient, errors
+from raftfs.client.http.credentials import Credentials
+from raftfs.client.http.request import Request
+from raftfs.client.http.transport import Transport
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+
+
+class Mover:
+    """A client, and the observer of its requests."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        self.client = client
+        self.before_writes: list[Callable[[], Awaitable[object]]] = []
+        self._has_written = False
+        client._transport = Transport(client._transport.channel, Credentials(), self)
+
+    async def observe_call(self, request: Request, consume: Any, send: Any) -> Any:
+        if self._has_written:
+            raise errors.Unavailable("the cluster has failed just after the write")
+        if request.mutation and self.before_writes:
+            await self.before_writes.pop()()
+        result = await send(request, consume)
+        self._has_written = request.mutation
+        return result
+
+    async def before_attempt(self, request: Request, left_s: float) -> None:
+        pass
+
+
+@pytest.fixture
+async def mover(server_url: str) -> AsyncIterator[Mover]:
+    async with AsyncClient(server_url) as client:
+        yield Mover(client)
+
+
+@pytest.mark.parametrize("method", ["rename", "copy"])
+async def test_result_is_the_stored_entry_even_if_no_lookup_can_follow(
+    fs: AsyncClient, mover: Mover, folder: str, method: str
+) -> None:
+    await fs.write(f"{folder}/a", b"x", parents=True, metadata={"owner": "ann"})
+    entry = await getattr(mover.client, method)(f"{folder}/a", f"{folder}/day/", parents=True)
+    assert entry == await fs.stat(f"{folder}/day/a")
+
+
+@pytest.mark.parametrize("method", ["rename", "copy"])
+@pytest.mark.parametrize(("becomes", "path"), [("file", "day/a"), ("directory", "day")])
+async def test_type_of_the_source_at_the_write_decides(
+    fs: AsyncClient, mover: Mover, folder: str, method: str, becomes: str, path: str
+) -> None:
+    await fs.write(f"{folder}/file", b"x", parents=True)
+    await fs.mkdir(f"{folder}/directory")
+    first = "directory" if becomes == "file" else "file"
+    await fs.rename(f"{folder}/{first}", f"{folder}/a")
+
+    async def replace_source() -> None:
+        await fs.remove(f"{folder}/a", recursive=True)
+        await fs.rename(f"{folder}/{becomes}", f"{folder}/a")
+
+    mover.before_writes = [replace_source]
+    entry = await getattr(mover.client, method)(f"{folder}/a", f"{folder}/day/", parents=True)
+    assert (entry.type, entry.path) == (becomes, f"{folder}/{path}")
+
+
+async def test_file_with_the_revision_of_the_replaced_directory_does_not_become_the_target(
+    fs: AsyncClient, mover: Mover, folder: str
+) -> None:
+    written = await fs.write(f"{folder}/a/file", b"x", parents=True)
+    await fs.rename(f"{folder}/a/file", f"{folder}/file")
+    assert (await fs.stat(f"{folder}/a")).revision == written.revision
+
+    async def replace_source() -> None:
+        await fs.rmdir(f"{folder}/a")
+        await fs.rename(f"{folder}/file", f"{folder}/a")
+
+    mover.before_writes = [replace_source]
+    assert (await mover.client.rename(f"{folder}/a", f"{folder}/day/", parents=True)).path == f"{folder}/day/a"
+
+
+async def test_file_that_changes_all_the_time_is_moved(fs: AsyncClient, mover: Mover, folder: str) -> None:
+    await fs.write(f"{folder}/log", b"", parents=True)
+    mover.before_writes = [lambda: fs.append(f"{folder}/log", b"line")] * 100
+    entry = await mover.client.rename(f"{folder}/log", f"{folder}/day/", parents=True)
+    assert entry == await fs.stat(f"{folder}/day/log")
+
+
+async def test_condition_of_the_caller_is_never_dropped(fs: AsyncClient, mover: Mover, folder: str) -> None:
+    written = await fs.write(f"{folder}/log", b"", parents=True)
+    mover.before_writes = [lambda: fs.append(f"{folder}/log", b"line")]
+    with pytest.raises(errors.PreconditionFailed):
+        await mover.client.rename(f"{folder}/log", f"{folder}/day/", parents=True, if_match=written.revision)
+
+
+async def test_retry_after_pruning_is_not_reported_as_rejected(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, aiohttp.ClientSession() as http:
+        node = cluster.nodes["n1"]
+
+        async def rename() -> dict[str, Any]:
+            move = {"from": "/a", "to": "/day/"}
+            async with http.post(f"{node.url}/v1/rename", json=move, headers={"Idempotency-Key": "move"}) as response:
+                return await response.json(content_type=None)
+
+        async with AsyncClient(node.url) as fs:
+            await fs.admin.cluster.set_settings({"history_age_s": 0})
+            await fs.mkdir("/a")
+            first = await rename()
+            for data in (b"old", b"new"):
+                await fs.write("/other", data)
+            await node.service.retention.prune_history()
+            assert await rename() == first
+            await fs.rmdir("/day")
+            assert (await rename())["outcome"] == "unknown"
