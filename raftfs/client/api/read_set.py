@@ -81,7 +81,7 @@ class ReadSet:
         if any(_changes(operation, path) for operation in earlier_operations):
             raise _already_changed(path)
         try:
-            return await read(path, revision=await self._pin_revision(), timeout=self._timeout)
+            return await self._read_at_revision(path, read)
         except (NotFound, NotADirectory):
             if any(_creates_parent(operation, path) for operation in earlier_operations):
                 raise _already_changed(path) from None
@@ -90,6 +90,11 @@ class ReadSet:
         except IsADirectory:
             self._conditions[path] = Precondition(path=path, type="directory")
             raise
+
+    async def _read_at_revision(self, path: str, read: Callable[..., Awaitable[T]]) -> T:
+        """Record it if the revision has become unreadable, so that the function starts again."""
+        try:
+            return await read(path, revision=await self._pin_revision(), timeout=self._timeout)
         except Pruned:
             self.unreadable_path = path
             raise
@@ -116,7 +121,7 @@ class ReadSet:
             return operations
 
         async def find_type(source: str) -> EntryType | None:
-            entry = await self._client._stat_or_none(source, revision=await self._pin_revision(), timeout=self._timeout)
+            entry = await self._read_at_revision(source, self._client._stat_or_none)
             return None if entry is None else entry.type
 
         request = TransactionRequest.model_construct(operations=operations)

@@ -266,6 +266,22 @@ async def test_pruned_revision_starts_it_again_even_if_the_error_is_caught(
     assert await quick.transact(function) == b"new"
 
 
+async def test_pruned_source_of_a_move_into_a_directory_starts_it_again(
+    scripted: ScriptedServer, quick: AsyncClient
+) -> None:
+    runs = []
+
+    async def function(tx: AsyncReadingTransaction) -> None:
+        runs.append(tx)
+        if len(runs) == 1:
+            tx.rename("/a", "/day/")
+            await tx.read("/day/b")  # allowed only if /a is a file
+
+    scripted.play(bookmark, problem(410, "pruned"))
+    await quick.transact(function)
+    assert len(runs) == 2
+
+
 async def conflict_of_unknown_outcome(request: web.BaseRequest) -> web.StreamResponse:
     fields = {"type": "about:blank", "title": "", "status": 412, "code": "precondition_failed", "outcome": "unknown"}
     return web.json_response({**fields, "detail": "if[0]: /n already exists"}, status=412)
