@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 import shutil
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -22,6 +25,7 @@ from raftfs.server.consensus.log.membership import encode_configuration
 from raftfs.server.data_directory import Identity, check_identity, read_identity, write_identity
 from raftfs.server.offline.fsck import Report, examine, repair
 from raftfs.server.offline.recovery import survivor
+from raftfs.server.service.repair.record_scrub import find_corrupt_records
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     ChunkRef,
@@ -390,6 +394,22 @@ def test_repair_fails_for_the_only_member_of_a_cluster(node: Path) -> None:
     with pytest.raises(ConfigError, match="only member"):
         repair(examine(node), config_of(node, MEMBERS[:1]))
     assert contents(node) == before
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can drop a file from the page cache")
+@pytest.mark.parametrize("check", [examine, find_corrupt_records])
+def test_file_that_stays_cached_is_not_reported_as_intact(
+    node: Path, monkeypatch: pytest.MonkeyPatch, check: Callable[[Path], object]
+) -> None:
+    term = (node / "journal" / "term").stat()
+
+    def fail_for_term(file: int, *_: int) -> None:
+        if os.path.samestat(os.fstat(file), term):
+            raise OSError(errno.ENOSYS, "not implemented")
+
+    monkeypatch.setattr(os, "posix_fadvise", fail_for_term)
+    with pytest.raises(OSError, match=r"page cache.*journal/term"):
+        check(node)
 
 
 def test_corrupt_chunk_is_found_and_moved_aside(node: Path) -> None:
