@@ -352,7 +352,8 @@ class ListingMixin(BaseClientMixin):
                 directory = pending.pop()
                 directories: builtins.list[str] = []
                 files: builtins.list[str] = []
-                async for entry in self.list(directory, consistency=consistency, revision=revision):
+                # Not ``list``, which would hold a long directory a second time.
+                async for entry in await self.list_page(directory, consistency=consistency, revision=revision):
                     (directories if entry.type == "directory" else files).append(entry.name)
                 yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
                 pending += [paths.join(directory, name) for name in reversed(directories)]

@@ -125,6 +125,31 @@ async def test_slow_listing(scene: Scene, top: str, start: Callable[[AsyncClient
     assert "/d/sub" in repr([one async for one in listing][-1])
 
 
+async def test_walk_holds_only_its_top(scene: Scene) -> None:
+    for start in range(0, limits.PAGE_ENTRIES_DEFAULT, 100):
+        async with scene.writer.transaction() as transaction:
+            for number in range(start, start + 100):
+                transaction.write(f"/d/sub/{number}", b"")
+    is_on_second_page = asyncio.Event()
+
+    def delay_second_page(request: Request) -> bool:
+        if "cursor" not in request.query:
+            return False
+        is_on_second_page.set()
+        return True
+
+    scene.is_delayed = delay_second_page
+    walk = scene.reader.walk("/d")
+    await anext(walk)
+    step = asyncio.ensure_future(anext(walk))
+    await is_on_second_page.wait()
+    async with scene.reader.open("/d/b", "rb"):  # its hold is due after all those of the walk
+        await scene.prune_once_held("/d", "/d/b")
+    _, _, files = await step
+    assert len(files) == limits.PAGE_ENTRIES_DEFAULT + 1
+    assert set(scene.held) == {"/d", "/d/b"}
+
+
 @pytest.mark.parametrize(
     "download",
     [
