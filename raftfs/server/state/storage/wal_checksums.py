@@ -170,16 +170,7 @@ class WalChecksums:
         with self._lock:
             return dict(self._frames)
 
-    def read_if_intact(self, offset: int) -> bytes | None:
-        try:
-            page, checksum = self._frames[offset // FRAME_BYTES]
-            data = os.pread(self.fd, PAGE_BYTES, offset)
-        except (IndexError, OSError):
-            return None
-        return data if google_crc32c.value(data) ^ page == checksum else None
-
-    def read_from(self, source: PageSource, offset: int) -> bytes | None:
-        """Like ``read_if_intact``, with the bytes that ``source`` returns."""
+    def read_if_intact(self, source: PageSource, offset: int) -> bytes | None:
         try:
             position = offset // FRAME_BYTES
             if position >= len(self._frames):  # just committed; SQLite's own read would update the access time
