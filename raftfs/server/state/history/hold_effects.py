@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.commands import ReadHold
-from raftfs.server.state.queries.row_paths import had_path_throughout
+from raftfs.server.state.queries.protection import IS_IN_HISTORY_SQL
+from raftfs.server.state.queries.row_paths import PathGuesser, had_path_throughout
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.read_holds import find_held_version, snapshot_name_of
 
 Delay: TypeAlias = Literal["erasure", "pruning"]
+
+_ENDED_ROWS_SQL: Final = """
+    SELECT inode, rev_from, rev_to FROM version_past WHERE rev_to > :at UNION ALL
+    SELECT inode, rev_from, rev_to FROM dirent_past WHERE rev_to > :at LIMIT :count"""
 
 
 class HoldEffects:
@@ -21,12 +26,13 @@ class HoldEffects:
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
+        self._guesser = PathGuesser(db)
+        self._rows_left = limits.HOLD_REPORT_ROWS_MAX
         queue = f"(SELECT * FROM erasure_queue ORDER BY id LIMIT {limits.HOLD_REPORT_ERASURES_MAX}) q"
-        is_in_history = "EXISTS (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision)"
-        self._erasable = set(db.execute(f"SELECT content, revision FROM {queue} WHERE NOT {is_in_history}"))
+        self._erasable = set(db.execute(f"SELECT content, revision FROM {queue} WHERE NOT {IS_IN_HISTORY_SQL}"))
         self._passed_by_pruning = db.execute(
             f"SELECT path, inode, revision, q.until FROM {queue} JOIN forgotten USING (inode, revision)"
-            f" WHERE {is_in_history} AND q.until <= (SELECT by_number FROM pruning)"
+            f" WHERE {IS_IN_HISTORY_SQL} AND q.until <= (SELECT by_number FROM pruning)"
         ).fetchall()
 
     def find_delay(self, hold: ReadHold) -> Delay | None:
@@ -53,5 +59,22 @@ class HoldEffects:
                 continue
             if paths.is_inside(path, hold.path) or not had_path_throughout(self._db, inode, path, revision, revision):
                 return "erasure"
-        ended = "SELECT 1 FROM version_past WHERE rev_to > :at UNION ALL SELECT 1 FROM dirent_past WHERE rev_to > :at"
-        return "pruning" if self._db.execute(f"{ended} LIMIT 1", {"at": revision}).fetchone() else None
+        return "pruning" if self._may_have_changed(hold.path, revision) else None
+
+    def _may_have_changed(self, directory: str, revision: int) -> bool:
+        """Return False if every version and name of this revision that has ended since was verifiably elsewhere."""
+        ended = self._db.execute(_ENDED_ROWS_SQL, {"at": revision, "count": self._rows_left + 1}).fetchall()
+        if len(ended) > self._rows_left:
+            self._rows_left = 0
+            return True
+        self._rows_left -= len(ended)
+        for inode, rev_from, rev_to in ended:
+            if rev_from <= revision and not self._was_elsewhere(inode, rev_from, rev_to, directory, revision):
+                return True
+        return False
+
+    def _was_elsewhere(self, inode: int, rev_from: int, rev_to: int, directory: str, revision: int) -> bool:
+        for path in self._guesser.guess(inode, rev_from, rev_to) | self._guesser.guess_before_rename(rev_from, rev_to):
+            if had_path_throughout(self._db, inode, path, revision, revision):
+                return not (paths.is_inside(path, directory) or paths.is_inside(directory, path))
+        return False

@@ -72,6 +72,9 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
 }
 """The first data format in which each way of deleting respects each protection."""
 
+IS_IN_HISTORY_SQL: Final = "EXISTS (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision)"
+"""The condition for a row ``q`` of ``erasure_queue`` that pruning has not deleted yet."""
+
 
 class LastName(NamedTuple):
     """The name with which an inode was deleted, and its first revision. ``directory``: its parent's path, if known."""
@@ -103,7 +106,7 @@ def read_window_s(db: sqlite3.Connection, rules: Rules, *, chunk_grace_s: float 
 
 def erasable_sql(db: sqlite3.Connection) -> str:
     """Return the condition for a row ``q`` of ``erasure_queue``: pruning has deleted it, and no open file has it."""
-    condition = "NOT EXISTS (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision)"
+    condition = f"NOT {IS_IN_HISTORY_SQL}"
     if supports_holds_of_paths(db):
         condition += " AND NOT EXISTS (SELECT 1 FROM read_hold h WHERE h.content = q.content AND rev_from = q.revision)"
     return condition

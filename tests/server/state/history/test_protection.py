@@ -154,6 +154,31 @@ def test_hold_keeps_no_file_elsewhere(scene, deletion, ending, held):
     scene.driver.assert_rejected(c.SnapshotCreate("incomplete", hold.revision, None), c.Code.PRUNED)
 
 
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_reader_of_a_directory_is_not_reported_for_a_change_elsewhere(scene, ending):
+    hold = scene.hold("/web")
+    scene.end(ENDINGS[ending])
+    must(scene.driver, write("/web/new", b"1"), write("/web/new", b"2"))  # the reader sees neither version
+    assert scene.delay_by(hold) is None
+    must(scene.driver, write("/web/page", b"new"))
+    assert scene.delay_by(hold) == "pruning"
+
+
+@pytest.mark.parametrize("change", [c.Remove("/logs", recursive=True), c.Rename("/logs", "/old")])
+def test_reader_of_a_directory_is_reported_if_a_parent_is_gone(scene, change):
+    hold = scene.hold("/logs/d")
+    scene.end(change)
+    assert scene.delay_by(hold) == "pruning"
+
+
+def test_reader_of_a_directory_is_reported_behind_many_changes_elsewhere(scene):
+    hold = scene.hold("/web")
+    for _ in range(limits.HOLD_REPORT_ROWS_MAX + 1):
+        scene.end()
+    must(scene.driver, write("/web/page", b"new"))
+    assert scene.delay_by(hold) == "pruning"
+
+
 @pytest.mark.parametrize("held", [FILE, "/logs/d"])
 @pytest.mark.parametrize("deletion", Deletion)
 def test_hold_keeps_a_file_that_is_moved_away(scene, deletion, held):
