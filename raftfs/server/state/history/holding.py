@@ -20,7 +20,11 @@ from raftfs.server.state.version_tables.retained_versions import find_retained_v
 
 
 def find_entry_of_hold(db: sqlite3.Connection, hold: ReadHold) -> VersionRow | None:
-    """Return the file or directory that the hold's reader sees, or None if it is too late to protect it."""
+    """Return the file or directory that the hold's reader sees, or None if it is too late to protect it.
+
+    The result decides what a log entry does, so it can change only with a data format. That is why it does not share
+    the lookup of ``reads.entries``, which may change in any release, and also fails for a pruned directory.
+    """
     found = find_held_version(db, hold.path, hold.revision) or find_imported_version_at(db, hold.path, hold.revision)
     if found is not None:
         return found
