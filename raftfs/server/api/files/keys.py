@@ -75,18 +75,22 @@ class KeyRoutes(RouteGroup):
         condition = to_object_condition(body.condition)
         command = command_from(PutDirectoryKey, body, path=normalize(body.path), condition=condition)
         proposer = self.service.proposer
-        if proposer.caught_up_term is None:  # it may lack the directory's mode
-            await proposer.read_barrier_as_leader(write)
         request_hash = request_fingerprint(command)
-        command = await when_cached(self._with_ownership, command)
+        if not await when_cached(self._format_preserves_ownership):
+            if proposer.caught_up_term is None:  # it may lack the directory's mode
+                await proposer.read_barrier_as_leader(write)
+            command = await when_cached(self._with_ownership, command)
         result = await proposer.propose(command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
         response = entry_response(result)
         response.headers.update(bucket_headers(self.service.bucket_cache, command.path))
         return response
 
+    def _format_preserves_ownership(self) -> bool:
+        return self.service.reader.applied_position().format >= Since.DIRECTORY_OWNERSHIP
+
     def _with_ownership(self, command: PutDirectoryKey) -> PutDirectoryKey:
         """Add the directory's mode and owner, if the data format does not preserve them."""
-        if self.service.reader.applied_position().format >= Since.DIRECTORY_OWNERSHIP:
+        if self._format_preserves_ownership():  # the barrier may have applied the switch
             return command
         present = self.service.reader.run_query(stat_path, command.path)
         if present is None:
