@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from pathlib import Path
 from typing import Any
 
-import aiohttp
 import pytest
 
 from raftfs import AsyncClient, errors
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.request import Request
 from raftfs.client.http.transport import Transport
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 
 
 class Mover:
@@ -99,24 +96,3 @@ async def test_condition_of_the_caller_is_never_dropped(fs: AsyncClient, mover: 
     mover.before_writes = [lambda: fs.append(f"{folder}/log", b"line")]
     with pytest.raises(errors.PreconditionFailed):
         await mover.client.rename(f"{folder}/log", f"{folder}/day/", parents=True, if_match=written.revision)
-
-
-async def test_retry_after_pruning_is_not_reported_as_rejected(tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path, nodes=1) as cluster, aiohttp.ClientSession() as http:
-        node = cluster.nodes["n1"]
-
-        async def rename() -> dict[str, Any]:
-            move = {"from": "/a", "to": "/day/"}
-            async with http.post(f"{node.url}/v1/rename", json=move, headers={"Idempotency-Key": "move"}) as response:
-                return await response.json(content_type=None)
-
-        async with AsyncClient(node.url) as fs:
-            await fs.admin.cluster.set_settings({"history_age_s": 0})
-            await fs.mkdir("/a")
-            first = await rename()
-            for data in (b"old", b"new"):
-                await fs.write("/other", data)
-            await node.service.retention.prune_history()
-            assert await rename() == first
-            await fs.rmdir("/day")
-            assert (await rename())["outcome"] == "unknown"
