@@ -17,6 +17,7 @@ from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
 from raftfs.server.state.commands import CommitFile, SetSettings
 from tests.support.three_services import FakeCluster, pieces, until
 
@@ -74,7 +75,7 @@ async def test_tokens_take_turns_for_upload_memory(three: FakeCluster) -> None:
 
     async def upload(name: str) -> None:
         with three.leader.access.acting_as(Caller(name, ALL_PERMISSIONS)):
-            await memory.acquire_for_caller(1, ack_all=False, timeout_s=None)
+            await ChunkReservation(memory, 1, ack_all=False, timeout_s=None).acquire()
         served.append(name)
 
     await memory.acquire(limits.UPLOADS_BYTES_MAX)
@@ -86,20 +87,28 @@ async def test_tokens_take_turns_for_upload_memory(three: FakeCluster) -> None:
 
 
 async def test_backlog_of_spilled_chunks_delays_no_fast_upload_and_is_reported_as_progress(three: FakeCluster) -> None:
-    sender, size = three.leader.chunk_sender, limits.UPLOADS_BYTES_MAX
-    memory = sender.memory
-    await memory.acquire(size)
-    slow = [asyncio.create_task(memory.acquire_for_spilled_chunk(size, ack_all=False)) for _ in range(5)]
-    fast = asyncio.create_task(memory.acquire_for_caller(size, ack_all=False, timeout_s=None))
+    sender = three.leader.chunk_sender
+    size = limits.UPLOADS_BYTES_MAX  # one chunk at a time
+    await sender.memory.acquire(size)
+    served = asyncio.Queue[ChunkReservation]()
+    slow = [ChunkReservation(sender.memory, size, ack_all=False, timeout_s=None) for _ in range(5)]
+    fast = ChunkReservation(sender.memory, size, ack_all=False, timeout_s=None)
+
+    async def admit(chunk: ChunkReservation) -> None:
+        await chunk.acquire(is_spilled=chunk is not fast)
+        served.put_nowait(chunk)
+
+    waiting = asyncio.gather(*map(admit, [*slow, fast]))
     await asyncio.sleep(0.15)
     assert not sender.waits.is_awaiting_active_transfer, "the queue has not advanced"
-    memory.release(size)
-    await slow[0]
+    sender.memory.release(size)
+    assert await served.get() is slow[0]
     assert sender.waits.is_awaiting_active_transfer
+    slow[0].release()
     for following in (fast, *slow[1:]):
-        memory.release_chunk(size, ack_all=False)
-        await following
-    memory.release_chunk(size, ack_all=False)
+        assert await served.get() is following
+        following.release()
+    await waiting
 
 
 @pytest.mark.parametrize("reason", ["slow", "crowded", pytest.param("no disk", marks=pytest.mark.deep)])

@@ -14,7 +14,8 @@ from raftfs import limits
 from raftfs.client.http.uploading.upload_relay import RelayedBody
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.server.service.files.uploading.body import UploadBody
-from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory, receive_chunk
+from raftfs.server.service.files.uploading.chunk_receiver import receive_chunk
+from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory
 from tests.support.idle_time import paced, run_in_idle_time
 from tests.support.three_services import fake_cluster
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from raftfs.limits import CHUNK_BYTES, UPLOADS_INITIAL_BYTES
+from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
 from tests.support.three_services import FakeCluster
 
 
@@ -13,9 +14,10 @@ async def test_full_window_lets_small_writes_pass_and_prefers_uploads_under_way(
     served = []
 
     async def admit(name: str) -> None:
-        await memory.acquire_for_caller(CHUNK_BYTES, ack_all=False, timeout_s=600 if name == "new" else None)
+        chunk = ChunkReservation(memory, CHUNK_BYTES, ack_all=False, timeout_s=600 if name == "new" else None)
+        await chunk.acquire()
         served.append(name)
-        memory.release_chunk(CHUNK_BYTES, ack_all=False)
+        chunk.release()
 
     async with memory.window.hold(UPLOADS_INITIAL_BYTES):
         waiting = asyncio.gather(*map(admit, ["new"] * 10 + ["under way"]))

@@ -18,7 +18,8 @@ from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushRes
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import Buffer, ServiceContext
 from raftfs.server.service.files.uploading.body import UploadBody
-from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory, receive_chunk
+from raftfs.server.service.files.uploading.chunk_receiver import receive_chunk
+from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory
 from raftfs.server.service.files.uploading.upload_window import needs_window
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 
 from raftfs import limits
 from raftfs.common.latency_window import LatencyWindow
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.net.semaphore import WeightedSemaphore
 
 
@@ -23,8 +24,8 @@ def needs_window(size: int, *, ack_all: bool) -> bool:
 class UploadWindow(WeightedSemaphore):
     """The bytes of the large chunks that are being received or stored."""
 
-    def __init__(self) -> None:
-        super().__init__(limits.UPLOADS_INITIAL_BYTES)
+    def __init__(self, waits: LimitWaits) -> None:
+        super().__init__(limits.UPLOADS_INITIAL_BYTES, waits=waits)
         self._window = LatencyWindow(
             limits.UPLOADS_QUEUE_S,
             least=limits.UPLOADS_BYTES_MIN,
