@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import os
+from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,15 @@ from raftfs import AsyncClient, Node
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.client.doctor import diagnose
 from raftfs.client.options import Options
+from raftfs.common.limit_waits import waits_at
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
+from raftfs.limits import CHUNK_BYTES
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
+from raftfs.server.service.files.uploading.body import UploadBody
+from raftfs.server.state.commands import CommitFile
+from tests.support.idle_time import run_in_idle_time
 from tests.support.polling import until
 from tests.support.slow_cluster import SlowNetworkCluster, slow_network_cluster
 from tests.support.slow_network import MBIT
@@ -40,6 +48,47 @@ async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path,
             await cluster.run_with_stable_leader(client.write("/large", data))
         assert_sent_once(cluster, len(data))
         assert await cluster.client.read("/large") == data
+
+
+async def measure_read_ahead(cluster: SlowNetworkCluster, ack: Any) -> int:
+    """Return how many chunks the leader takes from a fast client until its first follower has received one."""
+    service = cluster.nodes[cluster.leader].service
+    follower = cluster.followers[0]
+    received_before = cluster.network.received_bytes(follower)
+    taken_bytes = 0
+
+    async def body() -> AsyncIterator[bytes]:
+        nonlocal taken_bytes
+        while True:
+            await asyncio.sleep(0.01)
+            taken_bytes += MIB
+            yield os.urandom(MIB)
+
+    with service.access.acting_as(Caller("test", ALL_PERMISSIONS)):
+        upload = asyncio.create_task(
+            service.uploads.put(CommitFile("/large", 0), UploadBody(body(), None), WriteOptions(ack=ack))
+        )
+    await until(lambda: upload.done() or cluster.network.received_bytes(follower) > received_before + CHUNK_BYTES)
+    assert upload.cancel(), upload.exception()
+    await asyncio.wait([upload])
+    return taken_bytes // CHUNK_BYTES
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("ack", ["quorum", "all"])
+def test_leader_reads_an_upload_no_faster_than_slow_links_carry_it(tmp_path: Path, ack: Any) -> None:
+    """Otherwise it takes 8 or 16 chunks at once, and the client sees no progress until they have been sent."""
+
+    async def main() -> None:
+        async with slow_network_cluster(tmp_path) as cluster:
+            await cluster.client.admin.cluster.wait()
+            cluster.network.limit(12 * MBIT)
+            await cluster.client.write("/measured", os.urandom(2 * MIB), ack="all")  # so that chunks are relayed
+            waited_s = waits_at("link_congestion").total_s()
+            assert await measure_read_ahead(cluster, ack) <= 5
+            assert waits_at("link_congestion").total_s() > waited_s
+
+    run_in_idle_time(main(), speed=2)
 
 
 @pytest.mark.deep

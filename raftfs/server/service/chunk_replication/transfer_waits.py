@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.service.chunk_replication.peers import PeerTable
 
 _DELAY_THRESHOLD_S: Final = 0.1  # a request counts as delayed after waiting this long
@@ -24,6 +25,7 @@ class TransferWaits:
         self._waits: dict[Callable[[], float], float] = {}  # last-progress callback of each wait → its start time
         # Keyed by ``ack_all``: a write that needs the slowest member must not block writes that do not need it.
         self._admission_locks = {False: asyncio.Lock(), True: asyncio.Lock()}
+        self._congestion_waits = waits_at("link_congestion")
 
     def __repr__(self) -> str:
         return f"<TransferWaits, {len(self._waits)} waits>"
@@ -63,10 +65,11 @@ class TransferWaits:
 
     async def wait_for_bandwidth(self, *, ack_all: bool) -> None:
         """Wait, in FIFO order, until the links that a write needs (all links if ``ack_all``) can take another chunk.
-        This backpressure slows a client steadily, instead of delaying the response after its last byte."""
+        This backpressure slows a client steadily, instead of delaying the response after its last byte. The
+        upload window cannot replace it: that learns only from stored chunks, and exempts writes with ``ack_all``."""
         if not self._admission_locks[ack_all].locked() and not self._peers.must_wait(ack_all=ack_all):
             return
-        with self.track_transfer_wait(self._peers.other_members):
+        with self._congestion_waits.measure(), self.track_transfer_wait(self._peers.other_members):
             async with self._admission_locks[ack_all]:
                 while True:
                     await asyncio.sleep(_QUEUE_POLL_S)  # sleep first, so that the last admitted chunk is queued

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.service import ReadOptions, WriteOptions
@@ -213,7 +214,9 @@ async def test_small_file_is_rejected_while_all_upload_slots_are_taken(three: Fa
     await compose(three, b"the term's first barrier")
     slots = three.leader.uploads.slots
     assert slots.try_acquire(limits.UPLOADS_AT_ONCE_MAX)
+    waited_s = waits_at("upload_slots").total_s()
     with pytest.raises(errors.Overloaded):
         await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(timeout_s=0.05))
+    assert waits_at("upload_slots").total_s() > waited_s
     slots.release(limits.UPLOADS_AT_ONCE_MAX)
     assert three.leader.reader.run_query(stat_path, "/new") is None

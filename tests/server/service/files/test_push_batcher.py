@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import SetPlacement
@@ -36,7 +37,9 @@ def block(cluster: FakeCluster, kind: str) -> None:
 
 
 async def test_concurrent_writes_share_a_request(three: FakeCluster) -> None:
+    waited_s = waits_at("push_batch").total_s()
     await asyncio.gather(*start_puts(three))
+    assert waits_at("push_batch").total_s() > waited_s
     assert (three.network.requests["n2", "chunk.put"], three.network.requests["n2", "chunk.puts"]) == (1, 1)
     assert [await three.read("n3", f"/{number}") for number in range(COUNT)] == [*map(content, range(COUNT))]
     assert three.leader.chunk_sender.memory.used == 0

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.caller import Caller, CallerScope
 from raftfs.server.service.files.slices import Slice
@@ -131,10 +132,13 @@ async def test_concurrent_writers_replace_a_file_in_a_full_directory(three: Fake
 
 
 async def test_a_rejection_can_be_retried_while_other_uploads_run(three: FakeCluster) -> None:
+    waited_s = waits_at("upload_quota").total_s()
     await stage(three, "first", "/q/1")
     async with three.leader.uploads.allowance.claim("/q/2", None, WRITE, QUOTA):
+        assert waits_at("upload_quota").total_s() == waited_s
         with pytest.raises(errors.Overloaded, match="running uploads fill the quota"):
             await stage(three, "second", write=WriteOptions(timeout_s=0.5))
+    assert waits_at("upload_quota").total_s() > waited_s
     await stage(three, "second")
 
 

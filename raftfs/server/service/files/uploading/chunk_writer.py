@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushResult
@@ -56,6 +57,7 @@ class ChunkSender:
         self.peers = replicas.peers
         self.waits = replicas.waits
         self.memory = UploadMemory(self.waits)
+        self.per_upload_waits = waits_at("bytes_per_upload")
         # upload id → replica transfers still in flight, each with its destination member
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
 
@@ -253,7 +255,7 @@ class ChunkWriter:
         self._checksum, self._verify = checksum, verify
         self._checksum_lock = asyncio.Lock()
         self._is_body_read = False  # no chunk follows the one being sent
-        self._in_flight_bytes = WeightedSemaphore(limits.UPLOAD_BYTES_IN_FLIGHT_MAX)
+        self._in_flight_bytes = WeightedSemaphore(limits.UPLOAD_BYTES_IN_FLIGHT_MAX, waits=sender.per_upload_waits)
 
     async def run(self) -> int:
         """Write the body, and return the upload's id once the body is durable. Raises IncompleteBody, TooLarge,

@@ -11,6 +11,7 @@ import copy
 from contextlib import suppress
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushResult
 from raftfs.server.service.files.uploading.chunk_writer import ChunkSender
 from raftfs.server.service.options import WriteOptions
@@ -39,6 +40,7 @@ class PushBatcher:
         self._proposer = proposer
         self._open_batches: dict[float, _Batch] = {}  # by the rounded timeout of their writes
         self._pushing_chunks = 0
+        self._waits = waits_at("push_batch")  # one per batch, not per write
 
     async def push(self, digest: bytes, data: bytes | memoryview, write: WriteOptions) -> PushResult:
         """Like ``ChunkSender.send``, and wait briefly for the replicas beyond the quorum. The result may cover other
@@ -78,7 +80,7 @@ class PushBatcher:
     async def _wait_until_closed(self, timeout_s: float, batch: _Batch) -> None:
         wait_s = min(limits.PUSH_BATCH_WAIT_S * self._pushing_chunks, limits.PUSH_BATCH_WAIT_S_MAX)
         try:
-            with suppress(TimeoutError):
+            with self._waits.measure(), suppress(TimeoutError):
                 async with asyncio.timeout(wait_s):
                     await batch.closed.wait()
         finally:

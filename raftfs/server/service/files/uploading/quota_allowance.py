@@ -22,6 +22,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftfs import errors, limits
 from raftfs.common import paths
 from raftfs.common.disk.cached_reads import when_cached
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.protocol.upload_names import multipart_id_of_part
 from raftfs.server.service.authorization import has_role, require_upload_access
 from raftfs.server.service.context import ServiceContext
@@ -118,6 +119,7 @@ class QuotaAllowance:
         self._claims: set[UploadClaim] = set()
         self._tallies: dict[str, _Tally] = {}  # by directory
         self._lock = asyncio.Lock()  # no claim under a quota grows during a count
+        self._waits = waits_at("upload_quota")
 
     @asynccontextmanager
     async def claim(
@@ -202,7 +204,8 @@ class QuotaAllowance:
             if tally.counted_s > deadline_s:
                 detail = f"running uploads fill the quota of a parent directory of {claim.path}: retry when they end"
                 raise errors.Overloaded(detail, outcome="not_applied", retry_after_s=1.0)
-            await asyncio.sleep(_RECOUNT_S)
+            with self._waits.measure():
+                await asyncio.sleep(_RECOUNT_S)
 
     async def _try_extend(self, claim: UploadClaim, size: int, found: Sequence[_Limit]) -> tuple[_Limit, _Tally] | None:
         """Extend the claim under all of its limits, or return one that the other uploads exceed."""
