@@ -39,8 +39,8 @@ def block(cluster: FakeCluster, kind: str) -> None:
 async def test_concurrent_writes_share_a_request(three: FakeCluster) -> None:
     waited_s = waits_at("push_batch").total_s()
     await asyncio.gather(*start_puts(three))
-    assert waits_at("push_batch").total_s() > waited_s
     assert (three.network.requests["n2", "chunk.put"], three.network.requests["n2", "chunk.puts"]) == (1, 1)
+    assert waits_at("push_batch").total_s() > waited_s
     assert [await three.read("n3", f"/{number}") for number in range(COUNT)] == [*map(content, range(COUNT))]
     assert three.leader.chunk_sender.memory.used == 0
 
