@@ -317,6 +317,7 @@ EXEMPT_CONSTANTS = {
     "storage/wal_checksums": {"LOCAL_READ_FRAMES_MAX"},
     "bucket_history": {"EXPENDABLE_BATCH_VERSIONS_MAX", "EXPENDABLE_BATCH_NAMES_MAX", "PATH_BYTES_MAX"},
     "version_tables/pruned_histories": {"USAGE_BUCKETS_MAX"},
+    "upkeep/wiper": {"STATE_CHECKPOINT_S"},
     "database_copies": {"_STEPS_PER_CHECK", "_CONTENT_BYTES_PER_CHECK"},
     "keys/deletion": {"LIGHT_KEY_COMPONENTS_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},

@@ -44,7 +44,7 @@ class CheckpointPacer:
         self.write_back = WriteBack(path, database_fd, self._region_window)
         self._next_copy_s = 0.0
         self._is_gradual = False  # a part of this WAL was written back, so its checkpoint says nothing about the disk
-        self._clock: Callable[[], float] = lambda: 0.0
+        self.clock: Callable[[], float] = lambda: 0.0  # stands still until ``adapt_to_disk``
         self._emptying_s = 0.0  # readers can make it take several attempts, of which the first does most of the work
         self.last_entry_bytes = 0
         self.needs_emptying = False  # whether ``empty_if_too_large`` should be called
@@ -52,14 +52,9 @@ class CheckpointPacer:
 
     def adapt_to_disk(self, clock: Callable[[], float]) -> None:
         """Size the WAL by the duration of its checkpoints, because the Raft log's fsync waits behind their writes."""
-        self._clock = clock
+        self.clock = clock
         self._window.size = limits.STATE_WAL_CALM_BYTES
         self._region_window.size = limits.STATE_CHECKPOINT_REGIONS_MIN
-
-    def start_step(self) -> Callable[[], bool]:
-        """Return a function that tells when other work between two entries should end, to leave time for its fsync."""
-        deadline_s = self._clock() + limits.STATE_CHECKPOINT_S / 2
-        return lambda: self._clock() > deadline_s
 
     def limit_size(self, bytes_max: int) -> None:
         """Set the size that the free disk space allows."""
@@ -105,12 +100,12 @@ class CheckpointPacer:
         size = self._wal.unsynced_bytes()
         regions = self._regions.count()
         is_representative = not self._is_gradual
-        started_s = self._clock()
+        started_s = self.clock()
         self.empty_gradually()
         if self._is_gradual or not is_representative:
             self._emptying_s = 0.0
             return
-        self._emptying_s += self._clock() - started_s
+        self._emptying_s += self.clock() - started_s
         if not self.is_too_large():
             self._window.record(size, self._emptying_s)
             self._region_window.record(regions, self._emptying_s)
@@ -125,7 +120,7 @@ class CheckpointPacer:
             return False
         if not self._is_scattered(_GRADUAL_WINDOWS):
             return self._wal.empty()
-        if self._clock() >= self._next_copy_s:
+        if self.clock() >= self._next_copy_s:
             self._start_write_back()
         return False
 
@@ -133,9 +128,9 @@ class CheckpointPacer:
         self._is_gradual = True
         self._wal.copy_to_page_cache()
         if regions := self._regions.take_copied():
-            self.write_back.start(regions, self._clock)
+            self.write_back.start(regions, self.clock)
         else:  # a reader needs the old pages
-            self._next_copy_s = self._clock() + _BLOCKED_PAUSE_S
+            self._next_copy_s = self.clock() + _BLOCKED_PAUSE_S
 
     def work_off_backlog(self) -> bool:
         """Continue a gradual checkpoint. Return True if the disk is ready for the pages of another bulk command."""

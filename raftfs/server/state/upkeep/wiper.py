@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from raftfs import limits
 from raftfs.server.state.erasure.pack_wiping import PackWiper
 from raftfs.server.state.erasure.page_wiping import PageWiper
 from raftfs.server.state.storage.pack_writer import PackWriter
@@ -27,6 +28,8 @@ class Wiper:
         try:
             with self._wal.checkpoint_lock, self._db.verifier.rewrite_lock:
                 regions_max = self._pacer.regions_per_checkpoint // 3  # it must read them too
-                return self._pages.step(last, regions_max, self._pacer.start_step())
+                clock = self._pacer.clock
+                deadline_s = clock() + limits.STATE_CHECKPOINT_S / 2  # leaves time for the step's fsync
+                return self._pages.step(last, regions_max, lambda: clock() > deadline_s)
         finally:
             self._db.execute("PRAGMA shrink_memory")  # or a cached page would bring the wiped bytes back
