@@ -16,6 +16,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, ParamSpec, TypeVar
 
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.loop_shutdown import ShutdownHook
 from raftfs.common.native_threads import CannotStartThread, NativeThread, native_lock
 
@@ -70,11 +71,12 @@ class _Worker:
 
 class ThreadPool:
     """The worker threads of the running event loop. They start on demand, and end when they are idle or the loop shuts
-    down. Only the loop's thread may call the public methods."""
+    down. Only the loop's thread may call the public methods. With ``waits``, the time in the backlog is measured."""
 
-    def __init__(self, name: str, threads_max: int) -> None:
+    def __init__(self, name: str, threads_max: int, *, waits: LimitWaits | None = None) -> None:
         self._name = name
         self._threads_max = threads_max
+        self._waits = waits
         self._lock = native_lock()  # guards the next three
         self.busy_threads = 0
         self._idle: list[_Worker] = []
@@ -90,6 +92,7 @@ class ThreadPool:
     async def close(self) -> None:
         """Cancel the queued jobs, and wait for the running ones."""
         with self._lock:
+            self._add_waiters(-len(self._backlog))
             while self._backlog:
                 self._backlog.pop().cancel()
         await self._finish()
@@ -99,6 +102,7 @@ class ThreadPool:
         with self._lock:
             if self.busy_threads >= self._threads_max:
                 self._backlog.append(job)
+                self._add_waiters(1)
                 return
             worker = self._idle.pop() if self._idle else None
         worker = worker or self._start_worker()
@@ -110,6 +114,10 @@ class ThreadPool:
         # No thread can start. Blocking the loop is better than losing the last write of a program.
         job.run()
         job.report()
+
+    def _add_waiters(self, count: int) -> None:
+        if self._waits is not None:
+            self._waits.add_waiters(count)
 
     def _start_worker(self) -> _Worker | None:
         worker = _Worker()
@@ -125,6 +133,7 @@ class ThreadPool:
             with self._lock:
                 if self._backlog:
                     worker.inbox.put(self._backlog.popleft())
+                    self._add_waiters(-1)
                 else:
                     self.busy_threads -= 1
                     self._idle.append(worker)

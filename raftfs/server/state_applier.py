@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
+from raftfs.common.limit_waits import waits_at
 from raftfs.errors import StorageFull
 from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state import StateMachine
@@ -22,6 +23,7 @@ class StateApplier:
 
     def __init__(self, state: StateMachine) -> None:
         self._state = state
+        self._checkpoint_waits = waits_at("wal_checkpoint")
         self.pending_commit: threading.Event | None = None
         # An error other than a full disk in a deferred transaction, which the next ``apply`` raises.
         self._deferred_error: Exception | None = None
@@ -48,7 +50,7 @@ class StateApplier:
         results: list[list[Any]] = [[] for entry in entries if entry.index <= self._state.applied_index]
         while rest := [(one.index, one.term, one.commands, one.configuration) for one in entries[len(results) :]]:
             if self._state.pacer.needs_emptying:
-                self._state.pacer.empty_if_too_large()
+                self._empty_wal()
             if len(rest) > 1 and (applied := self._state.apply_together(rest)):
                 results += (entry_results for entry_results, _ in applied)
                 continue
@@ -112,6 +114,10 @@ class StateApplier:
     def run_maintenance(self) -> None:
         self.commit_deferred()
         with self._state.activity:
+            self._empty_wal()
+
+    def _empty_wal(self) -> None:
+        with self._checkpoint_waits.measure():
             self._state.pacer.empty_if_too_large()
 
     def run_on_state_machine(self, work: Callable[[StateMachine], T]) -> T:

@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from raftfs.common.thread_pool import ThreadPools, to_thread
+from raftfs.common.limit_waits import LimitWaits
+from raftfs.common.thread_pool import ThreadPool, ThreadPools, to_thread
 
 
 async def test_full_pool_runs_its_backlog_in_order_and_skips_cancelled_jobs() -> None:
@@ -18,6 +19,22 @@ async def test_full_pool_runs_its_backlog_in_order_and_skips_cancelled_jobs() ->
     release.set()
     await jobs[2]
     assert done == [0, 2]
+
+
+@pytest.mark.parametrize("is_closed_early", [False, True])
+async def test_only_the_backlog_counts_as_waiting(is_closed_early: bool) -> None:
+    now_s = 0.0
+    waits = LimitWaits(lambda: now_s)
+    pool = ThreadPool("test", 1, waits=waits)
+    release = threading.Event()
+    jobs = [pool.start(release.wait) for _ in range(3)]
+    now_s += 1
+    asyncio.get_running_loop().call_soon(release.set)
+    if not is_closed_early:
+        await asyncio.gather(*jobs)
+    await pool.close()
+    now_s += 60
+    assert waits.total_s() == 2
 
 
 async def test_stop_iteration_does_not_hang_the_caller() -> None:

@@ -24,6 +24,7 @@ from typing import Final
 
 from raftfs.common.disk import portability
 from raftfs.common.disk.write_pacing import WriteBehind
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.workers import Budget, Gauge
 from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN, SPILL_THREADS
 
@@ -55,6 +56,7 @@ class _PacedFile:
         self._lock = threading.Lock()
         self._dirty_offsets: set[int] = set()
         self._write_behind = WriteBehind(self._write_back, time.monotonic)
+        self._waits = waits_at("spill_write_behind")
 
     def write_block(self, data: bytes | bytearray, offset: int) -> None:
         if os.pwrite(self.fd, data, offset) != len(data):
@@ -66,7 +68,8 @@ class _PacedFile:
 
     def _write_back(self) -> None:
         self._dirty_offsets.clear()
-        portability.write_back(self.fd)
+        with self._waits.measure():
+            portability.write_back(self.fd)
 
 
 class _BlockFile:

@@ -14,6 +14,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import CachedReads, NotCached, if_cached
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.thread_pool import ThreadPool, to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.service.caller import NODE, context_of
@@ -32,8 +33,9 @@ class WorkerPool:
     """A thread pool for hashing, writing and reading chunks. A ThreadPoolExecutor would cost each call a second
     future, and use its threads in turn, each with a cold cache."""
 
-    def __init__(self, threads: int, name: str) -> None:
+    def __init__(self, threads: int, name: str, *, waits: LimitWaits | None = None) -> None:
         self.threads = threads
+        self._waits = waits
         self._name = name
         self._pool: ThreadPool | None = None  # needs a running loop
         self._brief_thread = WorkerThread(f"{name}-brief")
@@ -48,7 +50,7 @@ class WorkerPool:
         if self._is_closed:
             raise RuntimeError(f"the thread pool {self._name} is closed")
         if self._pool is None:
-            self._pool = ThreadPool(self._name, self.threads)
+            self._pool = ThreadPool(self._name, self.threads, waits=self._waits)
         return await self._pool.start(call)
 
     async def run_brief(self, function: Callable[[], T]) -> T:

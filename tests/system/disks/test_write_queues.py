@@ -14,6 +14,7 @@ import pytest
 
 from raftfs import limits
 from raftfs.common.disk.spill import write_blocks
+from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.buffers import new_buffer
 from raftfs.fault_injection.overrides import overridden
 from raftfs.fault_injection.slow_disk import FAST, TEN_MB_PER_S, DiskModel, SlowDisk
@@ -66,15 +67,19 @@ def random_chunks(count: int, length: int) -> dict[bytes, memoryview]:
 def test_chunks_are_paced(disk: SlowDisk, length: int) -> None:
     store = ChunkStore(disk.path / f"chunks-{length}")
     batches = [random_chunks(limits.CHUNK_BYTES // length, length) for _ in range(3)]
+    waited_s = wait_totals_s()["disk_queue"]
     for staged in run_paced(disk, *(partial(store.write, batch) for batch in batches)):
         store.sync(staged)
+    assert wait_totals_s()["disk_queue"] > waited_s
     assert {store.verify(digest) for batch in batches for digest in batch} == {length}
 
 
 def test_spilled_data_is_paced(disk: SlowDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TMPDIR", str(disk.path))
     data = os.urandom(TOTAL_BYTES)
+    waited_s = wait_totals_s().get("spill_write_behind", 0)
     ((blocks, _),) = run_paced(disk, partial(write_blocks, [data]))
+    assert wait_totals_s()["spill_write_behind"] > waited_s
     assert b"".join(block.read() for block in blocks) == data
 
 

@@ -114,8 +114,7 @@ async def test_relay_with_a_stalled_disk_moves_to_the_end_and_holds_few_chunks(t
     async with measured_cluster(tmp_path) as cluster, AsyncExitStack() as writes:
         relay, _ = next_chain(cluster)
         replicas = cluster.nodes[relay].service.replicas
-        for _ in range(LARGE_WRITES_AT_ONCE_MAX):
-            await writes.enter_async_context(replicas._groups._write_slots)
+        await writes.enter_async_context(replicas._groups._write_slots.hold(LARGE_WRITES_AT_ONCE_MAX))
         await upload(cluster, 24)
         assert relay not in next_chain(cluster)[:-1]
         receiver = replicas.fetcher._relay

@@ -17,6 +17,8 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.common.contexts import fresh_context
 from raftfs.common.disk.write_tracking import describe_error
+from raftfs.common.limit_waits import waits_at
+from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data, StagedChunk
@@ -49,7 +51,8 @@ class GroupCommit:
         self._queue: list[_QueuedChunk] = []  # small chunks that wait for the next batch
         self._running_batches = 0
         # Further chunks wait here, where they occupy no thread, and are dropped if their caller is cancelled.
-        self._write_slots = asyncio.Semaphore(limits.LARGE_WRITES_AT_ONCE_MAX)
+        self._write_slots = WeightedSemaphore(limits.LARGE_WRITES_AT_ONCE_MAX, waits=waits_at("chunk_write_slots"))
+        self._fsync_waits = waits_at("fsync_group")
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
         """Make chunks (digest → bytes) durable on this node. ``grouped``: more chunks will follow, so the fsync may
@@ -66,7 +69,7 @@ class GroupCommit:
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
             is_large = len(data) > limits.BATCHED_CHUNK_BYTES_MAX
-            if grouped or (is_large and self._write_slots.locked()):  # behind a backlog, sharing costs no time
+            if grouped or (is_large and self._write_slots.is_full):  # behind a backlog, sharing costs no time
                 await self.put_with_shared_fsync(digest, data, verified=verified)
                 return
             self.close_group()  # this may be the last chunk of its body, so the group need not wait for more
@@ -124,25 +127,26 @@ class GroupCommit:
 
     async def put(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, with an fsync of its own."""
-        async with self._write_slots:
+        async with self._write_slots.hold(1):
             await self._workers.run(self._store.put, digest, data, verified=verified)
 
     async def put_with_shared_fsync(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
-        await self._write_slots.acquire()
+        await self._write_slots.acquire(1)
         group = self._open_group = self._open_group or self._start_group()
         group.writes.append(
             write := asyncio.create_task(
                 self._workers.run(self._store.write, {digest: data}, verified=verified), context=fresh_context()
             )
         )
-        write.add_done_callback(lambda _: self._write_slots.release())
+        write.add_done_callback(lambda _: self._write_slots.release(1))
         del data
         if len(group.writes) == limits.GROUP_CHUNKS_MAX:
             self.close_group()
         # Shielded, because other writers share the group. An empty result means that the chunk was durable already.
         if await asyncio.shield(write):
-            await asyncio.shield(group.fsync_task)
+            with self._fsync_waits.measure():
+                await asyncio.shield(group.fsync_task)
 
     def _start_group(self) -> _FsyncGroup:
         group = _FsyncGroup()
