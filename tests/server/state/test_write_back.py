@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -67,3 +69,29 @@ def test_nearly_full_disk_gets_its_space_back_at_once(driver: Driver) -> None:
     driver.machine.pacer.limit_size(2**20)
     write_large_rows(driver, 600)
     assert driver.machine.wal.is_empty()
+
+
+def test_largest_wal_is_emptied_at_once(driver: Driver) -> None:
+    with overridden(limits, STATE_WAL_BYTES_MAX=2**20):
+        write_large_rows(driver, 600)
+    assert driver.machine.wal.is_empty()
+
+
+def test_writer_that_outruns_the_write_back_is_slowed_down(driver: Driver) -> None:
+    """Otherwise the WAL would reach its largest size, and its checkpoint would then block the disk all at once."""
+    writer = threading.current_thread()
+    resume = threading.Event()
+
+    def clock_that_stalls_other_threads() -> float:
+        if threading.current_thread() is not writer:
+            resume.wait()
+        return 0.0
+
+    driver.machine.pacer.adapt_to_disk(clock_that_stalls_other_threads)
+    try:
+        write_large_rows(driver, 600)
+        started_s = time.monotonic()
+        write_large_rows(driver, 600)
+        assert time.monotonic() - started_s >= limits.STATE_CHECKPOINT_S
+    finally:
+        resume.set()
