@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs import limits
@@ -41,8 +40,8 @@ class _QueuedChunk(NamedTuple):
 
 
 class GroupCommit:
-    """Groups chunks for fsync. A group closes when the previous one is synced, at GROUP_CHUNKS_MAX chunks, after
-    GROUP_S_MAX once its first chunk is written, or on ``close_group``."""
+    """Groups chunks for fsync. A group closes when the previous one is synced, at GROUP_CHUNKS_MAX chunks, or on
+    ``close_group``."""
 
     def __init__(self, store: ChunkStore, workers: WorkerPool, background: BackgroundTasks) -> None:
         self._store, self._workers, self._background = store, workers, background
@@ -166,11 +165,7 @@ class GroupCommit:
             self._open_group = None
 
     async def _fsync_when_closed(self, group: _FsyncGroup) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(limits.GROUP_S_MAX):
-                await group.closed.wait()
-        if not group.closed.is_set():  # the disk is slow, and may not have begun with this group
-            await asyncio.wait(group.writes[:1])
+        await group.closed.wait()
         if self._open_group is group:
             self._open_group = None
         # The group accepts no more writes, so none can be acknowledged by an fsync that did not cover it.
