@@ -36,6 +36,11 @@ def test_wal_is_emptied_before_its_checkpoint_needs_many_seeks(driver: Driver) -
     assert driver.machine.wal.is_empty()
 
 
+def test_fast_disk_gets_larger_checkpoints(driver: Driver) -> None:
+    write_large_rows(driver, 330)
+    assert driver.machine.pacer.regions_per_checkpoint >= 2 * limits.STATE_CHECKPOINT_REGIONS_MIN
+
+
 @pytest.mark.parametrize("written_share", [0, 0.5, 1])
 def test_wal_restores_the_pages_that_a_power_cut_loses(driver: Driver, tmp_path: Path, written_share: float) -> None:
     durable = driver.path.read_bytes()

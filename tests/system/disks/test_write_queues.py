@@ -74,6 +74,23 @@ def test_chunks_are_paced(disk: SlowDisk, length: int) -> None:
     assert {store.verify(digest) for batch in batches for digest in batch} == {length}
 
 
+def test_small_chunk_does_not_queue_behind_large_ones(disk: SlowDisk) -> None:
+    def queued_bytes() -> int:
+        return sum(request.length for request in disk.waiting())
+
+    store = ChunkStore(disk.path / "chunks-mixed")
+    store.put_many(random_chunks(1, 1))  # loads the file system's metadata
+    waited_s = wait_totals_s()["disk_queue"]
+    with ThreadPoolExecutor(2) as threads, disk.hold("write"):
+        large = threads.submit(store.write, random_chunks(1, limits.CHUNK_BYTES))
+        wait_until("the large chunk fills its window", lambda: queued_bytes() >= limits.CHUNK_BYTES)
+        small = threads.submit(store.write, random_chunks(1, MIB))
+        while queued_bytes() < limits.CHUNK_BYTES + MIB:
+            assert wait_totals_s()["disk_queue"] == waited_s
+            time.sleep(0.01)
+    store.sync(large.result() + small.result())
+
+
 def test_spilled_data_is_paced(disk: SlowDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TMPDIR", str(disk.path))
     data = os.urandom(TOTAL_BYTES)
