@@ -55,11 +55,13 @@ def weight_of(command: c.Command, reader: Reader) -> int:
 def is_bulk(command: c.Command, reader: Reader) -> bool:
     """Return True if a command may read many scattered pages, so that ``Proposer.propose`` should prefetch them.
     The jobs that delete by age do that themselves, because they must check the clocks and read holds afterwards."""
+    conditions = len(command.conditions) if type(command) is c.Transaction else 0  # they read pages, but change none
+    if count_items(command) + conditions >= limits.PREFETCH_ITEMS_MIN:
+        return True
     if type(command) is c.Transaction:
-        items = len(command.conditions) + len(command.operations)
-        return items >= limits.PREFETCH_ITEMS_MIN or any(is_bulk(one, reader) for one in command.operations)
+        return any(is_bulk(one, reader) for one in command.operations)
     if type(command) is c.DeleteKeys:
-        return len(command.keys) >= limits.PREFETCH_ITEMS_MIN or any(map(is_heavy_deletion, command.keys))
+        return any(map(is_heavy_deletion, command.keys))
     if type(command) is c.Copy or type(command) is c.Rename:
         return _may_be_directory(command.source, reader)
     if type(command) is c.Remove:

@@ -15,7 +15,8 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.prefetch.member import MemberPrefetcher
 from raftfs.server.state.commands import Command
 
-_ITEMS_MIN: Final = limits.STATE_CHECKPOINT_REGIONS_MIN  # the lowest limit, which no single share may exceed
+# A share must fit the queue's limit whenever that changes, and the limit never falls below this.
+_SHARE_ITEMS_MAX: Final = limits.STATE_CHECKPOINT_REGIONS_MIN
 
 
 class BulkAdmission:
@@ -25,7 +26,7 @@ class BulkAdmission:
         self._now_s = context.clock.monotonic
         self._local = local
         self._large_commands = WeightedSemaphore(1)
-        self._items_of_others = WeightedSemaphore(_ITEMS_MIN)
+        self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN)
 
     @asynccontextmanager
     async def admit(self, command: Command, deadline_s: float) -> AsyncIterator[None]:
@@ -36,7 +37,7 @@ class BulkAdmission:
         else:
             queue = self._items_of_others
             queue.set_limit(self._local.regions_per_checkpoint)  # each item may change a region of its own
-            share = min(count_items(command), _ITEMS_MIN)
+            share = min(count_items(command), _SHARE_ITEMS_MAX)
         if not share:
             yield
             return
