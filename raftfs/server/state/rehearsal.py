@@ -45,7 +45,6 @@ class Rehearser:
         self._path = path
         self._verifier = verifier
         self._missed_blocks: set[tuple[int, int]] = set()  # (descriptor, offset) of those with a recent cache miss
-        self.files = (verifier.fd, verifier.wal.fd)
 
     @classmethod
     def open(cls, path: Path) -> Rehearser | None:

@@ -12,7 +12,6 @@ from raftfs import limits
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
-from raftfs.server.state.rehearsal import Rehearser
 from tests.support.three_services import FakeCluster
 
 LARGE = limits.DELETED_COLD_KEYS_MAX
@@ -25,7 +24,7 @@ CLOUD_VOLUME_WRITE_S = 0.005
 async def prepare(three: FakeCluster, write_s: float) -> None:
     for path in ("/first/0", "/second/0"):
         await three.put(path, b"", parents=True)
-    three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
+    three.leader.limit_bulk_commands(three.machines["n1"], rehearser=None)  # admission must work without one
     for _ in range(20):
         three.leader.context.consensus.log_latency.record(0.0, write_s)
 
@@ -40,7 +39,7 @@ async def during_deletion(
 ) -> AsyncIterator[None]:
     """Hold the share of a deletion that is being replicated."""
     await prepare(three, write_s)
-    async with three.leader.proposer.prefetcher.admission.admit(first_deletion(keys), three.clock.monotonic() + 600):
+    async with three.leader.proposer.admission.admit(first_deletion(keys), three.clock.monotonic() + 600):
         yield
 
 

@@ -48,10 +48,10 @@ def test_rehearsed_command_is_applied_from_the_cache(tmp_path: Path) -> None:
             driver.reopen()  # empties SQLite's cache
             driver.do(c.Transaction([], []))
             rehearser = Rehearser.open(driver.path)
-            database, _ = rehearser.files
+            database, _ = driver.machine.descriptors
             portability.drop_page_cache(database)
             os.posix_fadvise(database, 0, 0, os.POSIX_FADV_RANDOM)  # readahead would load all of a small database
-            assert sample_uncached_pages(rehearser.files)
+            assert sample_uncached_pages(driver.machine.descriptors)
             envelope = c.encode(c.Envelope(command, driver.now_ms))
             before = disk.counters()
             rehearser.rehearse(envelope, lambda: False)

@@ -12,7 +12,7 @@ from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.service.command_weights import count_items, is_large
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.prefetch.member import MemberPrefetcher
+from raftfs.server.service.prefetch.database_disk import DatabaseDisk
 from raftfs.server.state.commands import Command
 
 # A share must fit the queue's limit whenever that changes, and the limit never falls below this.
@@ -22,11 +22,14 @@ _SHARE_ITEMS_MAX: Final = limits.STATE_CHECKPOINT_REGIONS_MIN
 class BulkAdmission:
     """Large commands have a queue of their own, so that a series of them does not delay the smaller ones."""
 
-    def __init__(self, context: ServiceContext, local: MemberPrefetcher) -> None:
+    def __init__(self, context: ServiceContext, disk: DatabaseDisk) -> None:
         self._now_s = context.clock.monotonic
-        self._local = local
+        self._disk = disk
         self._large_commands = WeightedSemaphore(1)
         self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN)
+
+    async def is_needed(self) -> bool:
+        return self._disk.has_slow_writes or await self._disk.is_cold()
 
     @asynccontextmanager
     async def admit(self, command: Command, deadline_s: float) -> AsyncIterator[None]:
@@ -36,7 +39,7 @@ class BulkAdmission:
             share = 1
         else:
             queue = self._items_of_others
-            queue.set_limit(self._local.regions_per_checkpoint)  # each item may change a region of its own
+            queue.set_limit(self._disk.regions_per_checkpoint)  # each item may change a region of its own
             share = min(count_items(command), _SHARE_ITEMS_MAX)
         if not share:
             yield
@@ -59,4 +62,4 @@ class BulkAdmission:
         """Otherwise a request could wait for the previous checkpoint, for this command, and for the next one."""
         with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
             async with asyncio.timeout(deadline_s - self._now_s()):
-                await self._local.finish_checkpoint(deadline_s)
+                await self._disk.finish_checkpoint(deadline_s)

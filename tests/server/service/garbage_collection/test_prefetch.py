@@ -36,7 +36,7 @@ async def during_prefetch(three: FakeCluster, work: Coroutine[None, None, object
         started.set()
         return b""
 
-    three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
+    three.leader.limit_bulk_commands(three.machines["n1"], Rehearser.open(three.folder / "n1" / "state.db"))
     three.services["n2"].context.transport.set_handler(REHEARSAL_REQUEST, on_hint)
     three.machines["n1"].pacer.write_back.start([], hanging_clock)
     task = asyncio.create_task(work)
