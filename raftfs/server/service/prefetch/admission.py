@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.service.command_weights import count_items, is_large
@@ -25,8 +26,9 @@ class BulkAdmission:
     def __init__(self, context: ServiceContext, disk: DatabaseDisk) -> None:
         self._now_s = context.clock.monotonic
         self._disk = disk
-        self._large_commands = WeightedSemaphore(1)
-        self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN)
+        waits = waits_at("bulk_admission")
+        self._large_commands = WeightedSemaphore(1, waits=waits)
+        self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN, waits=waits)
 
     async def is_needed(self) -> bool:
         return self._disk.has_slow_writes or await self._disk.is_cold()
