@@ -6,6 +6,7 @@ Example arguments for ``python -m raftfs.fault_injection.simulate``:
     --seed 7 --trace          one seed, with one line per event
     --seeds 100 --retention   every kind of command against locked versions and snapshots
     --seeds 20 --shortage     long-lived readers, while expendable history is pruned on nearly full disks
+    --seeds 50 --slow-disks   hard disks, cold caches and bulk commands; can be combined with --shortage
     --seeds 400 --from 0 --plant "votes are forgotten"
 """
 
@@ -17,13 +18,14 @@ import random
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from raftfs.fault_injection.simulation import Report, Simulation, SimulationFailed
 from raftfs.fault_injection.simulation.coverage import format_coverage_table, sum_event_counts
 from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
 from raftfs.fault_injection.simulation.planted.earlier_labels import current_label
-from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO
+from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO, BugSpec
 
 _SCENARIOS = {"retention": RETENTION_SCENARIO, "shortage": SHORTAGE_SCENARIO}
 
@@ -61,23 +63,25 @@ def main(arguments: list[str] | None = None) -> int:
 
 def _run_seeds(seeds: range, options: argparse.Namespace) -> Iterator[Outcome]:
     """Yield the outcomes in seed order, even if several processes run the seeds."""
+    run = partial(_run_seed, plant=options.plant, scenario=options.scenario, slow_disks=options.slow_disks)
     if options.jobs == 1:
-        yield from (_run_seed(seed, options.plant, scenario=options.scenario, trace=options.trace) for seed in seeds)
+        yield from (run(seed, trace=options.trace) for seed in seeds)
         return
     with multiprocessing.get_context("spawn").Pool(options.jobs) as pool:
-        run = partial(_run_seed, plant=options.plant, scenario=options.scenario, trace=False)
-        yield from pool.imap(run, seeds, chunksize=4)
+        yield from pool.imap(partial(run, trace=False), seeds, chunksize=4)
 
 
-def _run_seed(seed: int, plant: str | None, *, scenario: str, trace: bool) -> Outcome:
+def _run_seed(seed: int, plant: str | None, *, scenario: str, slow_disks: bool, trace: bool) -> Outcome:
     started_s = time.process_time()
     outcome: Report | SimulationFailed
     try:
         planted = _SCENARIOS.get(scenario) if plant is None else PLANTED_BUGS[plant].spec
+        if slow_disks:
+            planted = replace(planted or BugSpec(), slow_disks=True)
         outcome = Simulation(seed, plant=planted, trace=sys.stdout if trace else None).run()
     except SimulationFailed as failure:
         outcome = SimulationFailed(
-            failure.seed, failure.rule, failure.detail, plant, failure.retention, failure.shortage
+            failure.seed, failure.rule, failure.detail, plant, failure.retention, failure.shortage, failure.slow_disks
         )
     return outcome, time.process_time() - started_s
 
@@ -97,6 +101,7 @@ def _build_parser() -> argparse.ArgumentParser:
     )
     add_scenario("--retention", const="retention", help="attack locked versions and snapshots")
     add_scenario("--shortage", const="shortage", help="keep reading old versions on nearly full disks")
+    parser.add_argument("--slow-disks", action="store_true", help="give every seed hard disks and cold caches")
     parser.add_argument(
         "--plant", type=current_label, choices=sorted(PLANTED_BUGS), help="with this fault in the product"
     )

@@ -28,17 +28,19 @@ from raftfs.fault_injection.simulation.checks.large_files import large_file_path
 from raftfs.fault_injection.simulation.checks.retention_replica import RetentionReplica
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.fault_injection.simulation.environment.disk import SimJournal, SimKernel
+from raftfs.fault_injection.simulation.environment.disk_speed import INSTANT, simulated_page_cache
 from raftfs.fault_injection.simulation.environment.durable_names import SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import FLOW_WINDOW_BYTES, SimNetwork
 from raftfs.fault_injection.simulation.environment.node import EmptyChunkStore, FlowControlLimits, SimMachine, SimNode
-from raftfs.fault_injection.simulation.faults import shortage
+from raftfs.fault_injection.simulation.faults import shortage, slow_disks
 from raftfs.fault_injection.simulation.faults.chunk_loss import ChunkLossInjector
 from raftfs.fault_injection.simulation.faults.disk_rollback import DiskRollbackInjector
 from raftfs.fault_injection.simulation.faults.eviction_schedules import EvictionScenarios
 from raftfs.fault_injection.simulation.faults.full_disks import FullDiskScenario
 from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
 from raftfs.fault_injection.simulation.single_faults import SingleFaultScenarios
+from raftfs.fault_injection.simulation.workloads.bulk import BulkClient
 from raftfs.fault_injection.simulation.workloads.client import SimClient, SimClientNetwork
 from raftfs.fault_injection.simulation.workloads.compose import ComposingClient
 from raftfs.fault_injection.simulation.workloads.forget import VersionDeletingClient
@@ -61,6 +63,7 @@ from raftfs.server.state.reads.contents import verify_packed_contents
 _FAULT_PHASE_S: Final = (1.5, 3.5)
 _RETENTION_FAULT_PHASE_S: Final = 10.0
 _LONG_RUN_FACTOR: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
+_SLOW_DISKS_RUN_FACTOR: Final = 3.0  # a single bulk command can take a second
 _BACKFILL_PERIOD_S: Final = 0.2  # short, because a new member votes only after a backfill pass
 _LIVENESS_TIMEOUT_S: Final = 20.0
 _EARLY_FAULTS_PROBABILITY: Final = 0.25  # share of seeds whose faults start before the cluster has formed
@@ -83,6 +86,7 @@ _CHUNK_GRACE_CHOICES_S: Final = (0.5, 1.5)  # short, because a run lasts only a 
 _UPLOAD_EXPIRY_S: Final = 3.0
 _SINGLE_FAULT_PROBABILITY: Final = 0.4  # share of seeds that end with a single-fault scenario
 _FULL_DISKS_PROBABILITY: Final = 0.1  # among seeds with fixed membership and no large files
+_SLOW_DISKS_PROBABILITY: Final = 0.15  # share of seeds with slow disks, cold caches and bulk commands
 _RAFT_TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
 _LOG_SIZES: Final = (LogSizeLimits(768, 2), LogSizeLimits(2048, 2), LogSizeLimits(64 * 1024, 4))
 _JOURNAL_TAIL_BYTES: Final = 2048
@@ -109,7 +113,8 @@ class Report:
 
 class SimulationFailed(AssertionError):
     """A run violated the guarantee ``rule``. ``seed`` reproduces the run, and ``plant`` names any planted bug.
-    ``retention`` and ``shortage``: it was a run of ``RETENTION_SCENARIO`` or ``SHORTAGE_SCENARIO``."""
+    ``retention`` and ``shortage``: it was a run of ``RETENTION_SCENARIO`` or ``SHORTAGE_SCENARIO``.
+    ``slow_disks``: its ``BugSpec`` had that flag."""
 
     def __init__(
         self,
@@ -119,13 +124,15 @@ class SimulationFailed(AssertionError):
         plant: str | None = None,
         retention: bool = False,
         shortage: bool = False,
+        slow_disks: bool = False,
     ) -> None:
-        super().__init__(seed, rule, detail, plant, retention, shortage)
+        super().__init__(seed, rule, detail, plant, retention, shortage, slow_disks)
+        self.slow_disks = slow_disks
         self.shortage = shortage
         self.seed, self.rule, self.detail, self.plant, self.retention = seed, rule, detail, plant, retention
 
     def __str__(self) -> str:
-        scenario = " --retention" * self.retention + " --shortage" * self.shortage
+        scenario = " --retention" * self.retention + " --shortage" * self.shortage + " --slow-disks" * self.slow_disks
         planted = scenario if self.plant is None else f' --plant "{self.plant}"'
         again = f"python -m raftfs.fault_injection.simulate --seed {self.seed} --trace{planted}"
         return f"seed {self.seed}: {self.detail}\nagain: {again}"
@@ -145,7 +152,8 @@ class BugSpec:
     limits the entry bytes per message, and ``grace_s`` is the grace period of unreferenced chunks. The flags enable
     workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``witness`` a witness in it,
     ``rollbacks`` disk rollbacks. ``retains`` replaces all clients with ones that attack locked versions and
-    snapshots. ``shortage`` ends the run with ``ShortageScenario``.
+    snapshots. ``shortage`` ends the run with ``ShortageScenario``. ``slow_disks`` adds hard disks, cold caches and
+    bulk commands, and ends the run with ``SlowDiskScenario`` if it has no other scenario.
     """
 
     components: MemberComponents = field(default_factory=MemberComponents)
@@ -176,11 +184,13 @@ class BugSpec:
     fills_disks: bool = False
     retains: bool = False
     shortage: bool = False
+    slow_disks: bool = False
     modules: Callable[[], AbstractContextManager[None]] = nullcontext
 
 
 RETENTION_SCENARIO: Final = BugSpec(retains=True, uploads=True, nodes=3)
 SHORTAGE_SCENARIO: Final = BugSpec(shortage=True, nodes=3, harm=shortage.FAULT_KINDS)
+SLOW_DISK_SCENARIO: Final = BugSpec(slow_disks=True)
 
 
 class Simulation:
@@ -214,7 +224,12 @@ class Simulation:
         self._has_witness = self._uses_placement and (self._plant.witness or witness)
         self._placement: PlacementOperator | None = None
         prunes = plant is None and random.Random(f"raftfs pruning {seed}").random() < _PRUNING_PROBABILITY
-        self._prunes_history = prunes or self._has_large_files
+        is_slow = plant is None and random.Random(f"raftfs disk model {seed}").random() < _SLOW_DISKS_PROBABILITY
+        self._has_slow_disks = self._plant.slow_disks or is_slow
+        self._disk_speed_rng = random.Random(f"raftfs disk speeds {seed}")
+        # The other scenarios have their own workloads and history settings.
+        self._sends_bulk_commands = self._has_slow_disks and not self._plant.retains and not self._plant.shortage
+        self._prunes_history = prunes or self._has_large_files or self._sends_bulk_commands
         self._erases_data = prunes and random.Random(f"raftfs erasure {seed}").random() < _ERASURE_PROBABILITY
         composes = plant is None and random.Random(f"raftfs composition {seed}").random() < _COMPOSE_PROBABILITY
         self._composes_files = composes or self._plant.composes
@@ -244,6 +259,7 @@ class Simulation:
             self._loop = stack.enter_context(_virtual_time_loop())
             stack.enter_context(patch_engine_clock(self._loop.time))
             stack.enter_context(fsync.simulated(SimKernel()))
+            stack.enter_context(simulated_page_cache())
             stack.enter_context(self._plant.modules())
             if self._trace_file is None:
                 stack.enter_context(_logging_disabled())
@@ -263,7 +279,10 @@ class Simulation:
         return self._build_report()
 
     def _to_simulation_failure(self, error: BaseException) -> BaseException:
-        failure = partial(SimulationFailed, self.seed, retention=self._plant.retains, shortage=self._plant.shortage)
+        plant = self._plant
+        failure = partial(
+            SimulationFailed, self.seed, retention=plant.retains, shortage=plant.shortage, slow_disks=plant.slow_disks
+        )
         if isinstance(error, Violation):
             return failure(error.rule, str(error))
         if isinstance(error, Exception):
@@ -293,6 +312,8 @@ class Simulation:
         def create_node(name: str, members: list[MemberConfig], rng: random.Random) -> SimNode:
             machine = SimMachine(loop, root / name, rng)
             machine.disk.unsynced_suffix, machine.disk.skips_name = self._plant.forgets, self._plant.forgets_names
+            if self._has_slow_disks:
+                slow_disks.assign_disk(machine.disk.timing, self._disk_speed_rng)
             return SimNode(
                 self._create_node_config(name, root / name, members),
                 machine,
@@ -307,6 +328,7 @@ class Simulation:
                 patch_state=self._plant.machine,
                 patch_service=self._plant.service,
                 store=self._plant.store if has_chunks else EmptyChunkStore,
+                limits_bulk_commands=self._has_slow_disks,
             )
 
         for name in self._names:
@@ -357,6 +379,8 @@ class Simulation:
             return 0.0
         if self._plant.retains:
             return _RETENTION_FAULT_PHASE_S
+        if self._has_slow_disks:
+            return length_s * _SLOW_DISKS_RUN_FACTOR
         if self._reconfigures or self._has_large_files or self._plant.rollbacks:
             return length_s * _LONG_RUN_FACTOR
         return length_s
@@ -389,6 +413,8 @@ class Simulation:
             kinds.append(("expirer", ExpiringClient))
         if self._uses_locks:
             kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
+        if self._sends_bulk_commands:
+            kinds += [(f"bulk{number + 1}", BulkClient) for number in range(3)]
         large = [large_file_path(number) for number in range(3)]
         if self._plant.retains:
             kinds += [(f"attacker{number + 1}", RetentionClient) for number in range(6)]
@@ -433,6 +459,8 @@ class Simulation:
                 self._loop, self._nodes, self._oracle, random.Random(f"raftfs thief {self.seed}"), self._trace
             )
             injectors.append(chunk_loss.run)
+        if self._has_slow_disks:
+            injectors.append(partial(slow_disks.change_caches, self._nodes, self._disk_speed_rng))
         fault_tasks = [asyncio.ensure_future(one()) for one in injectors]
         await asyncio.sleep(self._fault_phase_s)
         for one in fault_tasks:
@@ -441,6 +469,8 @@ class Simulation:
             if isinstance(outcome, Exception):
                 raise outcome
         self._trace("faults end")
+        if not self._plant.shortage:  # whose faults are still to come
+            slow_disks.set_disks([*self._nodes.values()], INSTANT)
         if self._has_early_faults and self._membership is not None:
             self._fault_scheduler.heal_all_faults()
             await self._membership.ensure_cluster_formed(self._oracle)
@@ -472,7 +502,7 @@ class Simulation:
         await self._run_healthy_cluster_scenario(serving)
 
     async def _run_healthy_cluster_scenario(self, serving: Sequence[SimNode]) -> None:
-        """After the faults end, run the leader stability check, a disk space scenario or a single-fault scenario."""
+        """After the faults end, run the leader stability check, a disk scenario or a single-fault scenario."""
         if self._placement is not None and self._has_witness:
             await self._placement.await_data_node_as_leader(serving)
         if self._membership is not None or self._has_witness:
@@ -485,10 +515,20 @@ class Simulation:
         elif self._fills_disks:
             rng = random.Random(f"raftfs operator of full disks {self.seed}")
             await FullDiskScenario(self._loop, self._nodes, self._network, rng, self._trace).run()
+        elif self._plant.slow_disks and self._sends_bulk_commands:
+            await self._run_slow_disk_scenario(serving)
         elif (self._rng.random() < _SINGLE_FAULT_PROBABILITY or self._plant.single_fault is not None) and len(
             self._names
         ) > 2:
             await self._single_faults.run(self._plant.single_fault)
+
+    async def _run_slow_disk_scenario(self, serving: Sequence[SimNode]) -> None:
+        self._network.notify_senders_of_broken_links()
+        client = self._create_client(BulkClient, "burster", [])
+        faults = self._fault_scheduler
+        await slow_disks.SlowDiskScenario(self._loop, self._nodes, faults, client, self._disk_speed_rng).run()
+        await self._check_writes_resume()
+        await self._await_equal_applied_indexes(serving)
 
     async def _await_stable_membership(self, operator: MembershipOperator) -> Configuration:
         """Wait until all members are voters. Meanwhile, move the placement slots of wiped members to others."""

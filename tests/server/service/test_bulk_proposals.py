@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftfs import limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
@@ -53,6 +54,7 @@ def is_second_deleted(three: FakeCluster) -> bool:
 
 
 async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
+    waited_s = waits_at("bulk_admission").total_s()
     async with during_deletion(three):
         second = asyncio.create_task(delete_second(three))
         await asyncio.wait([second], timeout=0.3)
@@ -60,6 +62,7 @@ async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
         assert not is_second_deleted(three)
     await second
     assert is_second_deleted(three)
+    assert waits_at("bulk_admission").total_s() > waited_s
 
 
 async def test_cloud_volume_needs_no_admission(three: FakeCluster) -> None:
@@ -129,9 +132,11 @@ async def test_deletion_that_waits_too_long_can_be_retried(three: FakeCluster) -
 
 
 async def test_small_deletion_does_not_wait(three: FakeCluster) -> None:
+    waited_s = waits_at("bulk_admission").total_s()
     async with during_deletion(three):
         await delete_second(three, LARGE - 1)
         assert is_second_deleted(three)
+    assert waits_at("bulk_admission").total_s() == waited_s
 
 
 async def test_waiting_deletion_is_not_proposed_in_a_later_term(three: FakeCluster) -> None:

@@ -28,6 +28,7 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Code,
     CommitFile,
+    DeleteKeys,
     Envelope,
     Forget,
     PruneExpendable,
@@ -256,6 +257,8 @@ class Oracle:
                     self.applied_at[envelope.key or ""].append(index)
                 self.timeline[one.path].append((result.revision, None))
                 self.versions[one.path][result.revision] = None
+            elif isinstance(one, DeleteKeys):  # nobody reads these paths
+                self.applied_at[envelope.key or ""].append(index)
             elif isinstance(one, Forget):
                 self.applied_at[envelope.key or ""].append(index)
                 remaining = self.versions[one.path]

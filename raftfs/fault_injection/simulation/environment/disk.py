@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 from raftfs.common.disk.fsync import Kernel
 from raftfs.common.disk.space import Space, Volume
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX, SimChunkFiles
+from raftfs.fault_injection.simulation.environment.disk_speed import DiskTiming
 from raftfs.fault_injection.simulation.environment.durable_names import DurabilityTracker, SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
 from raftfs.server.consensus.log.journal import Journal, PendingWriteBatch
@@ -41,6 +42,7 @@ class SimDisk:
         self._generation = 0
         self.root = root / "0"
         self.root.mkdir(parents=True)
+        self.timing = DiskTiming()
         self.full = False
         self.capacity_bytes: int | None = None
         """The space available to the state, the log and the reserve; None means unlimited."""
@@ -124,6 +126,7 @@ class SimDisk:
             self._names.lose_power(self._rng, self._mix_old_and_new_sectors)
             self._truncate_wal_randomly()
             self.chunks.lose_power()
+            self.timing.evict_cache()
 
     def wipe(self) -> None:
         self._generation += 1
@@ -262,6 +265,7 @@ class SimJournal(Journal):
             current_process().loop.event_counts["disk: full for the log"] += 1
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
         super().write(flush)
+        disk.timing.write_log()
 
 
 def _disk_of_current_process() -> SimDisk:

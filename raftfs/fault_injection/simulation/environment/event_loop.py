@@ -16,12 +16,15 @@ import warnings
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, NoReturn, TypeVar
+from functools import partial
+from typing import Any, Final, NoReturn, TypeVar
 
 from raftfs.common.contexts import PROCESS_CONTEXT
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 T = TypeVar("T")
+
+_JOB_BLOCKED_S_MAX: Final = 5.0  # or a job that began on a slow disk could outlast the time allowed for recovery
 
 _current_process: contextvars.ContextVar[SimProcess | None] = contextvars.ContextVar("process", default=None)
 
@@ -41,8 +44,10 @@ def current_process() -> SimProcess:
 
 
 class SimulatedThreadJob:
-    def __init__(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
+    def __init__(self, work: Callable[[], Any], future: asyncio.Future[Any], executor: Any, thread: int) -> None:
         self.work, self.future = work, future
+        self.executor = executor
+        self.thread = thread
 
 
 class SimProcess:
@@ -61,6 +66,8 @@ class SimProcess:
         self._paused = False
         self._tasks: list[asyncio.Task[Any]] = []
         self._thread_idle_at: dict[Any, list[float]] = {}  # by executor: when each thread finishes its jobs
+        self._blocked_until_s: dict[tuple[Any, int], float] = {}  # by executor and thread, in loop time
+        self._job_blocked_s: float | None = None  # for how long the running job has blocked; None outside of jobs
         self.jobs: dict[int, SimulatedThreadJob] = {}
         self._job_number = 0
         self.context = contextvars.Context()
@@ -73,7 +80,8 @@ class SimProcess:
 
     def clock(self) -> float:
         world, own = self._clock_origin
-        return own + (self.loop.now_s - world) * self.clock_rate
+        now_s = self.loop.now_s + (self._job_blocked_s or 0.0)
+        return own + (now_s - world) * self.clock_rate
 
     def to_loop_time(self, own_s: float) -> float:
         """Convert ``own_s``, a time on this process's monotonic clock, to the global simulation time."""
@@ -157,7 +165,7 @@ class SimProcess:
         free_at[thread] = ends_s
         self._job_number += 1
         number = self._job_number
-        self.jobs[number] = SimulatedThreadJob(work, future)
+        self.jobs[number] = SimulatedThreadJob(work, future, executor, thread)
         self.loop.call_at(ends_s, self._complete_thread_job, number, context=self.context)
         return future
 
@@ -171,18 +179,43 @@ class SimProcess:
                 stall *= 20  # longer than a leader waits for its disk
         return rng.uniform(0.0001, 0.002) * self.slowness + stall
 
+    def block_thread(self, seconds: float) -> None:
+        """Let the running job wait for the disk. The clock advances for that job alone, and its result and the later
+        jobs of its thread are delayed. The event loop itself cannot block."""
+        if self._job_blocked_s is not None:
+            self._job_blocked_s = min(self._job_blocked_s + seconds, _JOB_BLOCKED_S_MAX)
+
     def _complete_thread_job(self, number: int) -> None:
-        job = self.jobs.pop(number)
+        job = self.jobs[number]
+        blocked_until_s = self._blocked_until_s.get((job.executor, job.thread), 0.0)
+        if blocked_until_s > self.loop.now_s:
+            self.loop.call_at_loop_time(blocked_until_s, self._complete_thread_job, number, context=self.context)
+            return
+
+        del self.jobs[number]
+        self._job_blocked_s = 0.0
         try:
-            result = job.work()
+            resolve = partial(job.future.set_result, job.work())
         except ProcessEnded:
             return
         except BaseException as error:
+            resolve = partial(job.future.set_exception, error)
+        finally:
+            blocked_s = self._job_blocked_s
+            self._job_blocked_s = None
+
+        def finish() -> None:
             if not job.future.done():
-                job.future.set_exception(error)
-        else:
-            if not job.future.done():
-                job.future.set_result(result)
+                resolve()
+
+        if not blocked_s:
+            finish()
+            return
+        ends_s = self.loop.now_s + blocked_s
+        self._blocked_until_s[job.executor, job.thread] = ends_s
+        idle_at = self._thread_idle_at[job.executor]
+        idle_at[job.thread] = max(idle_at[job.thread], self.clock() + blocked_s)
+        self.loop.call_at_loop_time(ends_s, finish, context=self.context)
 
 
 class SimLoop(asyncio.BaseEventLoop):

@@ -34,6 +34,7 @@ from raftfs.fault_injection.simulation.environment.disk import (
     SimJournal,
     SimVolume,
 )
+from raftfs.fault_injection.simulation.environment.disk_speed import SimRehearser
 from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnded, SimLoop, SimProcess, SimWorker
 from raftfs.fault_injection.simulation.environment.network import SimNetwork, SimTransport
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, GarbageCollectionReport
@@ -213,6 +214,8 @@ class CheckedStateMachine(StateMachine):
     def _report_applied(self, entry: LogEntry, results: list[Result], state_hash: bytes) -> None:
         index, term, commands, _ = entry
         self._node.machine.loop.event_counts["history pruned"] += sum(result.pruned > 0 for result in results)
+        for command, result in zip(commands, results, strict=True):
+            self._node.machine.disk.timing.apply(command, result)
         self._node.oracle.check_applied_entry(self._node, index, term, commands, results, state_hash)
 
     @contextmanager
@@ -279,11 +282,13 @@ class SimNode:
         patch_state: Callable[[StateMachine], None],
         store: type[SimChunkStore],
         patch_service: Callable[[Service], None],
+        limits_bulk_commands: bool,
     ) -> None:
         """``roster`` decides which members may connect. Without ``checks_uuids``, the membership is fixed and the
         identities of data directories are not compared."""
         self._log_sizes, self._flow_limits, self._roster_type, self._checks_uuids = sizes, flows, roster, checks_uuids
         self._patch_state, self._store_type, self._patch_service = patch_state, store, patch_service
+        self._limits_bulk_commands = limits_bulk_commands
         self._wipe_count = 0
         self.pack_sizes = _PACK_SIZES
         self._state: CheckedStateMachine
@@ -425,13 +430,23 @@ class SimNode:
             override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
         self.service.replicas.pusher.relay.direct_bytes_max = 66_500  # about half of the workload's chunks are longer
         await transport.start()
+        self._connect_to_disk_timing(state)
         self._patch_service(self.service)
         await self.service.start()
+        self.service.start_slow_leader_monitor()
         if self.service.scrub.report().unthrottled:  # on a real node, the scrub's schedule resumes the pass
             self.service.scrub.start_unthrottled_pass()
         process.spawn(self._await_snapshot_then_restart(process))
         self.up = True
         process.on_step = self._check_guarantees
+
+    def _connect_to_disk_timing(self, state: StateMachine) -> None:
+        timing = self.machine.disk.timing
+        override(self.service.slow_leader, _count_read_bytes=lambda: timing.read_bytes, _read_bytes=timing.read_bytes)
+        if self._limits_bulk_commands:
+            # As after a real start. Simulated checkpoints take no time, so adapting to them would lift the limit.
+            override(state.pacer._region_window, size=limits.STATE_CHECKPOINT_REGIONS_MIN, record=lambda *_: None)
+            self.service.limit_bulk_commands(state, SimRehearser.open(self.machine.disk.root / "state.db"))
 
     def _read_roster(self, config: NodeConfig, state: StateMachine) -> Roster:
         if not self._checks_uuids:

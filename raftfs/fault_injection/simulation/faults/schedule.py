@@ -82,9 +82,12 @@ class FaultScheduler:
     async def run(self) -> None:
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / self._period_s))
-            kind = self._rng.choices(self._fault_kinds, self._weights)[0]
-            self._loop.event_counts[kind.__name__.strip("_").replace("_", " ")] += 1
-            kind()
+            self.inject_fault()
+
+    def inject_fault(self) -> None:
+        kind = self._rng.choices(self._fault_kinds, self._weights)[0]
+        self._loop.event_counts[kind.__name__.strip("_").replace("_", " ")] += 1
+        kind()
 
     def heal_all_faults(self) -> None:
         """End all faults and start all stopped nodes."""

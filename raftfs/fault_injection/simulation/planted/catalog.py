@@ -25,6 +25,7 @@ from raftfs.fault_injection.simulation.planted import (
     lifecycle_faults,
     protection_faults,
     retention_faults,
+    slow_disk_faults,
 )
 from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO, BugSpec
@@ -606,5 +607,20 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     ),
     "eviction: stale confirmations count": PlantedBugCase(
         _scripted_bug("sleep_too_long", service=eviction_faults.evict_with_stale_confirmations), 3
+    ),
+    "slow disks: nothing is prefetched": PlantedBugCase(
+        BugSpec(slow_disks=True, service=slow_disk_faults.skip_prefetching), 3
+    ),
+    "slow disks: large commands are admitted together": PlantedBugCase(
+        BugSpec(slow_disks=True, service=slow_disk_faults.admit_all_large_commands), 3
+    ),
+    "slow disks: smaller commands are admitted without a bound": PlantedBugCase(
+        BugSpec(slow_disks=True, service=slow_disk_faults.admit_all_smaller_commands), 3
+    ),
+    "slow disks: a slow leader stays": PlantedBugCase(
+        BugSpec(slow_disks=True, service=slow_disk_faults.accept_any_disk), 3
+    ),
+    "slow disks: a leader yields to equally slow members": PlantedBugCase(
+        BugSpec(slow_disks=True, service=slow_disk_faults.assume_others_are_faster), 3
     ),
 }

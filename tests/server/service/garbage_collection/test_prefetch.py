@@ -12,6 +12,8 @@ import pytest
 
 from raftfs import limits
 from raftfs.common.buckets import BucketConfiguration
+from raftfs.common.limit_waits import waits_at
+from raftfs.errors import Overloaded, Unavailable
 from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import commands as c
@@ -90,3 +92,35 @@ async def test_rehearsed_bytes_count_once(three: FakeCluster) -> None:
     async with during_prefetch(three, three.leader.proposer.propose(writes)):
         pass
     assert three.leader.capacity.accepted_inline_bytes == 10
+
+
+def deletion_in(directory: str) -> c.DeleteKeys:
+    return c.DeleteKeys([c.KeyDeletion(f"{directory}/{number}") for number in range(limits.PREFETCH_ITEMS_MIN)])
+
+
+async def test_requests_that_gave_up_leave_a_bounded_number_of_commands_in_memory(three: FakeCluster) -> None:
+    propose = three.leader.proposer.propose
+    waited_s = waits_at("prefetch").total_s()
+    async with during_prefetch(three, propose(deletion_in("/first"), timeout_s=600)):
+        for number in range(limits.PREFETCH_JOBS_MAX - 1):
+            with pytest.raises(Unavailable):
+                await propose(deletion_in(f"/{number}"), timeout_s=0.001)
+        with pytest.raises(Overloaded) as raised:
+            await propose(deletion_in("/excess"), timeout_s=0.001)
+    assert raised.value.outcome == "not_applied"
+    assert waits_at("prefetch").total_s() > waited_s
+
+
+async def test_cold_follower_keeps_a_bounded_number_of_hints(three: FakeCluster) -> None:
+    follower = three.services["n2"]
+    follower.limit_bulk_commands(three.machines["n2"], Rehearser.open(three.folder / "n2" / "state.db"))
+    envelope = c.encode(c.Envelope(deletion_in("/a"), 0))
+    ended = threading.Event()
+    three.machines["n2"].pacer.write_back.start([], lambda: float(ended.wait(60)))
+    try:
+        for _ in range(2 * limits.PREFETCH_JOBS_MAX):
+            await three.leader.context.transport.request("n2", REHEARSAL_REQUEST, envelope, timeout_s=60)
+        rehearsals = [task for task in asyncio.all_tasks() if task.get_name() == "prefetch"]
+        assert len(rehearsals) == limits.PREFETCH_JOBS_MAX
+    finally:
+        ended.set()
