@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -54,15 +55,30 @@ def is_second_deleted(three: FakeCluster) -> bool:
 
 
 async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
-    waited_s = waits_at("bulk_admission").total_s()
     async with during_deletion(three):
+        waited_s = waits_at("bulk_admission").total_s()
         second = asyncio.create_task(delete_second(three))
         await asyncio.wait([second], timeout=0.3)
         await three.put("/small", b"")
         assert not is_second_deleted(three)
+        assert waits_at("bulk_admission").total_s() > waited_s
     await second
     assert is_second_deleted(three)
-    assert waits_at("bulk_admission").total_s() > waited_s
+
+
+async def test_large_deletion_adds_no_pages_to_an_unfinished_checkpoint(three: FakeCluster) -> None:
+    await prepare(three, HARD_DISK_WRITE_S)
+    written = threading.Event()
+    three.machines["n1"].pacer.write_back.start([], lambda: float(written.wait(60)))
+    try:
+        second = asyncio.create_task(delete_second(three))
+        await asyncio.wait([second], timeout=0.3)
+        await three.put("/small", b"")
+        assert not is_second_deleted(three)
+    finally:
+        written.set()
+    await second
+    assert is_second_deleted(three)
 
 
 async def test_cloud_volume_needs_no_admission(three: FakeCluster) -> None:
@@ -132,8 +148,8 @@ async def test_deletion_that_waits_too_long_can_be_retried(three: FakeCluster) -
 
 
 async def test_small_deletion_does_not_wait(three: FakeCluster) -> None:
-    waited_s = waits_at("bulk_admission").total_s()
     async with during_deletion(three):
+        waited_s = waits_at("bulk_admission").total_s()
         await delete_second(three, LARGE - 1)
         assert is_second_deleted(three)
     assert waits_at("bulk_admission").total_s() == waited_s

@@ -26,9 +26,9 @@ class BulkAdmission:
     def __init__(self, context: ServiceContext, disk: DatabaseDisk) -> None:
         self._now_s = context.clock.monotonic
         self._disk = disk
-        waits = waits_at("bulk_admission")
-        self._large_commands = WeightedSemaphore(1, waits=waits)
-        self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN, waits=waits)
+        self._waits = waits_at("bulk_admission")
+        self._large_commands = WeightedSemaphore(1, waits=self._waits)
+        self._items_of_others = WeightedSemaphore(limits.STATE_CHECKPOINT_REGIONS_MIN, waits=self._waits)
 
     async def is_needed(self) -> bool:
         return self._disk.has_slow_writes or await self._disk.is_cold()
@@ -62,6 +62,6 @@ class BulkAdmission:
 
     async def _wait_for_checkpoint(self, deadline_s: float) -> None:
         """Otherwise a request could wait for the previous checkpoint, for this command, and for the next one."""
-        with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
+        with self._waits.measure(), suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
             async with asyncio.timeout(deadline_s - self._now_s()):
                 await self._disk.finish_checkpoint(deadline_s)

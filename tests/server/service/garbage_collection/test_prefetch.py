@@ -44,8 +44,10 @@ async def during_prefetch(three: FakeCluster, work: Coroutine[None, None, object
     task = asyncio.create_task(work)
     await asyncio.wait_for(started.wait(), 20)
     three.clock.advance(5)
-    yield
-    ended.set()
+    try:
+        yield
+    finally:
+        ended.set()
     await task
 
 
