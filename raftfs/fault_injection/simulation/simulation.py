@@ -10,7 +10,7 @@ import os
 import random
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -442,26 +442,7 @@ class Simulation:
             await asyncio.sleep(0.5)
             if self._membership is not None:
                 await self._membership.await_cluster_formation()
-        injectors = [self._fault_scheduler.run]
-        if self._membership is not None:
-            injectors.append(self._membership.run)
-        if self._uses_placement:
-            rng = random.Random(f"raftfs placer {self.seed}")
-            self._placement = PlacementOperator(
-                self._loop, self._nodes, rng, self._trace, removes=self._reconfigures, witness=self._has_witness
-            )
-            injectors.append(self._placement.run)
-        if self._rolls_back_disks:
-            rng = random.Random(f"raftfs restorer {self.seed}")
-            injectors.append(DiskRollbackInjector(self._loop, self._nodes, self._oracle, rng, self._trace).run)
-        if self._loses_chunks:
-            chunk_loss = ChunkLossInjector(
-                self._loop, self._nodes, self._oracle, random.Random(f"raftfs thief {self.seed}"), self._trace
-            )
-            injectors.append(chunk_loss.run)
-        if self._has_slow_disks:
-            injectors.append(partial(slow_disks.change_caches, self._nodes, self._disk_speed_rng))
-        fault_tasks = [asyncio.ensure_future(one()) for one in injectors]
+        fault_tasks = [asyncio.ensure_future(one()) for one in self._create_fault_injectors()]
         await asyncio.sleep(self._fault_phase_s)
         for one in fault_tasks:
             one.cancel()
@@ -500,6 +481,28 @@ class Simulation:
         for node in self._nodes.values():
             self._oracle.check_no_stuck_calls(node.name, node.oldest_pending_call_start_s(), self._loop.now_s)
         await self._run_healthy_cluster_scenario(serving)
+
+    def _create_fault_injectors(self) -> Sequence[Callable[[], Awaitable[None]]]:
+        injectors = [self._fault_scheduler.run]
+        if self._membership is not None:
+            injectors.append(self._membership.run)
+        if self._uses_placement:
+            rng = random.Random(f"raftfs placer {self.seed}")
+            self._placement = PlacementOperator(
+                self._loop, self._nodes, rng, self._trace, removes=self._reconfigures, witness=self._has_witness
+            )
+            injectors.append(self._placement.run)
+        if self._rolls_back_disks:
+            rng = random.Random(f"raftfs restorer {self.seed}")
+            injectors.append(DiskRollbackInjector(self._loop, self._nodes, self._oracle, rng, self._trace).run)
+        if self._loses_chunks:
+            chunk_loss = ChunkLossInjector(
+                self._loop, self._nodes, self._oracle, random.Random(f"raftfs thief {self.seed}"), self._trace
+            )
+            injectors.append(chunk_loss.run)
+        if self._has_slow_disks:
+            injectors.append(partial(slow_disks.change_caches, self._nodes, self._disk_speed_rng))
+        return injectors
 
     async def _run_healthy_cluster_scenario(self, serving: Sequence[SimNode]) -> None:
         """After the faults end, run the leader stability check, a disk scenario or a single-fault scenario."""
