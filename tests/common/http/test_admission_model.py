@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import statistics
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
@@ -59,12 +60,16 @@ class Server:
         *,
         client_s: float = 0.0,
         held_bytes: int = 0,
+        timeout_s: float | None = None,
         then: Callable | None = None,
     ) -> Call:
         """``client_s``: how long the client takes to send its body, once it is admitted."""
         call = Call(owner, self._loop.time(), work=self._rng.uniform(0.8, 1.2))
         self.calls.append(call)
-        ticket = self.admission.issue("PUT", "/v1/files/a", CIMultiDict(Authorization=owner), self._size)
+        headers = CIMultiDict(Authorization=owner)
+        if timeout_s is not None:
+            headers["Raftfs-Timeout"] = str(timeout_s)
+        ticket = self.admission.issue("PUT", "/v1/files/a", headers, self._size)
         assert ticket is not None
 
         def end() -> None:
@@ -230,6 +235,78 @@ def test_owner_who_sends_far_less_outlasts_a_sudden_slowdown() -> None:
     simulate(main)
 
 
+def test_owner_who_sends_far_less_outlasts_a_stall() -> None:
+    async def main() -> None:
+        server = Server(100, MEDIUM)
+        asyncio.get_running_loop().call_later(6, setattr, server, "per_s", 0)
+        asyncio.get_running_loop().call_later(20, setattr, server, "per_s", 100)
+        await asyncio.gather(server.offer(200, 22), server.offer(1, 22, lambda: "quiet"))
+        await server.drain()
+        assert {call.owner for call in server.rejected} == {"busy"}
+
+    simulate(main)
+
+
+def test_quiet_owner_is_served_while_the_workers_of_another_keep_the_window_at_its_maximum() -> None:
+    async def main() -> None:
+        server = Server(20, MEDIUM)
+        await asyncio.gather(server.run_clients(300, 60), server.offer(0.3, 60, lambda: "quiet"))
+        await server.drain()
+        assert not server.rejected
+        assert max(call.latency_s for call in server.completed("quiet")) < 10
+
+    simulate(main)
+
+
+def test_window_recovers_from_a_very_slow_cluster() -> None:
+    async def main() -> None:
+        server = Server(1, SMALL, delay_s=2)
+        await server.offer(20, 60)
+        await server.drain()
+        server.per_s = 500
+        server.calls.clear()
+        await server.offer(125, 60)
+        assert len(server.completed()) > 1500  # the window's usual minimum completes 32 per second
+
+    simulate(main)
+
+
+def test_new_requests_do_not_wait_for_the_rest_of_an_overload_that_filled_the_queues() -> None:
+    async def main() -> None:
+        server = Server(50, MEDIUM)
+        await server.offer(250, 15, held_bytes=MEDIUM)
+        server.calls.clear()
+        await server.offer(25, 5)
+        await server.drain()
+        assert max(call.latency_s for call in server.completed()) < 2
+
+    simulate(main)
+
+
+def test_uploads_are_shed_in_batches() -> None:
+    """Thousands of rejections at once would stall the event loop, which must also discard their bodies."""
+
+    async def main() -> None:
+        server = Server(100, MEDIUM)
+        await server.offer(1500, 6)
+        await server.drain()
+        assert len(server.rejected) > 5000
+        assert max(Counter(call.ended_s for call in server.rejected).values()) <= 250
+
+    simulate(main)
+
+
+def test_shedding_keeps_up_with_small_requests() -> None:
+    async def main() -> None:
+        server = Server(100, SMALL)
+        await server.offer(1500, 6)
+        ended_s = asyncio.get_running_loop().time()
+        await server.drain()
+        assert sum(call.ended_s > ended_s + 0.5 for call in server.rejected) < 500
+
+    simulate(main)
+
+
 def test_window_follows_a_cluster_that_becomes_slow() -> None:
     async def main() -> None:
         server = Server(300, SMALL)
@@ -268,6 +345,16 @@ def test_three_seconds_of_overload_are_a_burst() -> None:
     simulate(main)
 
 
+def test_burst_that_takes_two_seconds_to_arrive_at_a_busy_server_is_served_whole() -> None:
+    async def main() -> None:
+        server = Server(300, SMALL)
+        await asyncio.gather(server.offer(1500, 2), server.offer(180, 8, lambda: "other"))
+        await server.drain()
+        assert not server.rejected
+
+    simulate(main)
+
+
 @pytest.mark.parametrize(("per_s", "size", "clients"), [(200, SMALL, 900), (20, MEDIUM, 200), (1, LARGE, 64)])
 def test_clients_that_wait_for_their_responses_are_never_rejected(per_s: float, size: int, clients: int) -> None:
     async def main() -> None:
@@ -287,6 +374,15 @@ def test_workers_that_start_gradually_are_never_rejected(per_s: float, size: int
     async def main() -> None:
         server = Server(per_s, size)
         await server.run_workers(count, ramp_s, ramp_s + 15)
+        assert not server.rejected
+
+    simulate(main)
+
+
+def test_one_program_is_never_rejected_by_a_very_slow_cluster() -> None:
+    async def main() -> None:
+        server = Server(0.5, LARGE)
+        await server.run_workers(32, 15, 45)
         assert not server.rejected
 
     simulate(main)
@@ -343,6 +439,31 @@ def test_thousands_of_waiting_clients_are_an_overload() -> None:
     simulate(main)
 
 
+def test_thousands_of_clients_of_small_requests_are_slowed_down_rather_than_rejected() -> None:
+    async def main() -> None:
+        server = Server(1000, SMALL)
+        await server.run_clients(4000, 10)
+        assert len(server.rejected) < len(server.completed()) / 4
+
+    simulate(main)
+
+
+def test_busy_event_loop_does_not_make_fast_clients_look_slow() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        server = Server(10, LARGE)
+        calls = [server.send(client_s=100) for _ in range(100)]
+        admitted_count = sum(call.is_waiting for call in calls)
+        for _ in range(10):
+            for call in calls:
+                call.transferred_bytes += MEDIUM
+            loop.now_s += 4 * limits.ADMISSION_CHECK_S  # every timer is late
+            await asyncio.sleep(0.001)
+        assert sum(call.is_waiting for call in calls) == admitted_count
+
+    simulate(main)
+
+
 def test_window_grows_to_fill_a_long_network_path() -> None:
     async def main() -> None:
         server = Server(1000, MEDIUM, delay_s=0.3)
@@ -384,6 +505,28 @@ def test_waiting_requests_are_bounded_at_the_expense_of_the_largest_owner() -> N
             server.send("quiet" if number % 100 == 50 else "busy", held_bytes=MEDIUM)
         assert server.waiting_max * MEDIUM <= limits.QUEUED_BYTES_MAX
         assert {call.owner for call in server.rejected} == {"busy"}
+
+    simulate(main)
+
+
+def test_number_of_waiting_requests_is_bounded() -> None:
+    async def main() -> None:
+        server = Server(10, SMALL)
+        for _ in range(limits.QUEUED_REQUESTS_MAX + 1000):
+            server.send()
+        assert server.waiting_max == limits.QUEUED_REQUESTS_MAX
+
+    simulate(main)
+
+
+def test_request_is_rejected_before_its_own_timeout() -> None:
+    async def main() -> None:
+        server = Server(0, MEDIUM)
+        for _ in range(100):
+            server.send(timeout_s=2)
+        await asyncio.sleep(2)
+        assert server.admission.waiting_count == 0
+        assert server.rejected
 
     simulate(main)
 

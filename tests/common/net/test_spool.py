@@ -109,12 +109,12 @@ async def test_file_stops_growing_at_its_limit_and_no_byte_is_lost(
 
 
 async def test_fast_client_is_spilled_once_the_spools_use_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(spool_module._MEMORY, "total", len(DATA))
+    monkeypatch.setattr(spool_module._MEMORY, "total", len(DATA) * 3 // 2)
     with closing(Spool()) as first, closing(Spool()) as second:
-        first.append(DATA[1:])
+        first.append(DATA)
         second.append(DATA)
         assert (first.is_spilling, second.is_spilling) == (False, True)
-        await until(lambda: ALL_SPOOLS.memory_bytes < len(DATA) + SLOW_CLIENT_BLOCK_BYTES)
+        await until(lambda: ALL_SPOOLS.memory_bytes < len(DATA) * 3 // 2)
         assert await second.read_all() == DATA
 
 
