@@ -20,7 +20,6 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.common import limit_waits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
@@ -36,9 +35,7 @@ from tests.system.tls.invalid_certificates import valid_certificate
 
 
 @pytest.fixture
-async def site(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    waits = {limit: each for limit, each in limit_waits._by_limit.items() if not limit.startswith("admission_")}
-    monkeypatch.setattr(limit_waits, "_by_limit", waits)  # other tests abandon controllers with waiting requests
+async def site() -> AsyncIterator[Site]:
     app = RecordingApp()
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server, AsyncExitStack() as stack:
         yield Site(app, server, stack)

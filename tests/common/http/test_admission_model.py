@@ -53,6 +53,8 @@ class Server:
         self._rng = random.Random(1)
         self._loop = asyncio.get_running_loop()
         self._loop.call_later(STEP_S, self._work)
+        # Otherwise its queues would count as waiting in later tests.
+        asyncio.current_task().add_done_callback(lambda _: self.admission.close())
 
     def send(
         self,

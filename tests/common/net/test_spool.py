@@ -6,22 +6,32 @@ import asyncio
 import os
 import random
 import threading
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from raftfs.common.disk import spill as spill_module
 from raftfs.common.disk.spill import SPILL_POOL
 from raftfs.common.limit_waits import wait_totals_s
-from raftfs.common.net import spool as spool_module
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.spool import ALL_SPOOLS, Spool
+from raftfs.common.workers.group import Gauge, Worker, WorkerGroup, running_as
 from raftfs.errors import Unavailable
-from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES, SPILL_THREADS, WRITE_SLICE_BYTES
+from raftfs.limits import (
+    FAST_CLIENT_BYTES,
+    SLOW_CLIENT_BLOCK_BYTES,
+    SPILL_FILE_BYTES_MAX,
+    SPILL_FREE_BYTES_MIN,
+    SPILL_THREADS,
+    SPOOL_MEMORY_BYTES_MAX,
+    WRITE_SLICE_BYTES,
+)
 from tests.support.three_services import until
 
 DATA = random.Random(1).randbytes(6_000_000)
+WORKERS = 256
 
 
 @pytest.fixture(autouse=True)
@@ -88,34 +98,53 @@ async def test_finished_transfer_leaves_no_data_in_a_file_that_is_still_in_use(
         assert await lasting.read_all() == kept
 
 
-@pytest.mark.parametrize("reason", ["size of the file", "free space"])
-async def test_file_stops_growing_at_its_limit_and_no_byte_is_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reason: str
-) -> None:
-    monkeypatch.setenv("TMPDIR", str(tmp_path))
-    size = 2 * SLOW_CLIENT_BLOCK_BYTES
+@pytest.fixture
+def _small_budgets() -> Iterator[None]:
+    """Run as one of many workers, of which another has used up the shared memory and disk space."""
+    group = WorkerGroup(WORKERS, [])
+    Worker(group, 1).publish(Gauge.SPOOL_BYTES, SPOOL_MEMORY_BYTES_MAX)
+    Worker(group, 1).publish(Gauge.SPILL_FILE_BYTES, SPILL_FILE_BYTES_MAX)
+    with running_as(Worker(group, 0)):
+        yield
+
+
+async def spilled_file_bytes(directory: Path, data: bytes) -> int:
+    """Return the size of the temporary file after spilling ``data``, of which no byte may be lost."""
     with closing(Spool()) as spool:
-        spool.append(DATA[:size])
+        spool.append(data[:SLOW_CLIENT_BLOCK_BYTES])
         await spill(spool)
-        if reason == "free space":
-            monkeypatch.setattr(spill_module, "SPILL_FREE_BYTES_MIN", 1 << 62)
-        else:
-            monkeypatch.setattr(spill_module._SPACE, "total", size)
-        spool.append(DATA[size : 2 * size])
-        await until(lambda: spool.is_stuck or ALL_SPOOLS.memory_bytes == 0)
-        (file,) = (link for link in Path("/proc/self/fd").iterdir() if link.resolve().parent == tmp_path)
-        assert file.stat().st_size == size
-        assert await spool.read_all() == DATA[: 2 * size]
+        spool.append(data[SLOW_CLIENT_BLOCK_BYTES:])
+        await until(lambda: spool.is_stuck or ALL_SPOOLS.memory_bytes < SLOW_CLIENT_BLOCK_BYTES)
+        assert await spool.read_all() == data
+        (file,) = (link for link in Path("/proc/self/fd").iterdir() if link.resolve().parent == directory)
+        return file.stat().st_size
 
 
-async def test_fast_client_is_spilled_once_the_spools_use_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(spool_module._MEMORY, "total", len(DATA) * 3 // 2)
+@pytest.mark.usefixtures("_small_budgets")
+async def test_file_stops_growing_at_its_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    assert await spilled_file_bytes(tmp_path, 3 * DATA) == SPILL_FILE_BYTES_MAX // (2 * WORKERS)
+
+
+async def test_file_stops_growing_on_a_nearly_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fstatvfs(fd: int) -> SimpleNamespace:
+        return SimpleNamespace(f_frsize=1, f_bavail=SPILL_FREE_BYTES_MIN - os.fstat(fd).st_size)
+
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr(os, "fstatvfs", fstatvfs)
+    assert await spilled_file_bytes(tmp_path, DATA) == SLOW_CLIENT_BLOCK_BYTES
+
+
+@pytest.mark.usefixtures("_small_budgets")
+async def test_fast_client_is_spilled_once_the_spools_use_too_much_memory() -> None:
+    bytes_max = SPOOL_MEMORY_BYTES_MAX // (2 * WORKERS)
+    data = DATA[: bytes_max * 2 // 3]
     with closing(Spool()) as first, closing(Spool()) as second:
-        first.append(DATA)
-        second.append(DATA)
+        first.append(data)
+        second.append(data)
         assert (first.is_spilling, second.is_spilling) == (False, True)
-        await until(lambda: ALL_SPOOLS.memory_bytes < len(DATA) * 3 // 2)
-        assert await second.read_all() == DATA
+        await until(lambda: ALL_SPOOLS.memory_bytes < bytes_max)
+        assert await second.read_all() == data
 
 
 async def test_client_waits_for_a_disk_that_is_slower() -> None:
