@@ -44,6 +44,7 @@ from raftfs.models import LeaderStatus
 
 if TYPE_CHECKING:
     from raftfs.common.limit_waits import LimitWaits
+    from raftfs.common.outgoing.route_log import RouteLog
 
 
 @dataclass(frozen=True)
@@ -55,12 +56,14 @@ class Profile:
       reaches the cluster through a proxy, uses plain HTTP.
     - ``is_unattended``: a call waits for a server until its deadline; see ``first_contact``.
     - ``prefers_local_member``: for long downloads; see ``download_routing``.
+    - ``create_route_log``: only a server logs the members that it avoids.
     """
 
     leader_reads: bool = False
     always_multiplexes: bool = False
     is_unattended: bool = False
     prefers_local_member: bool = False
+    create_route_log: Callable[[], RouteLog] | None = None
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
     connection_waits: LimitWaits | None = None  # only a server has metrics
@@ -74,6 +77,7 @@ class Channel:
         self.profile = profile
         self.failover = Failover(options, partial(self._get_over_http, headers={}))
         self.load = ClusterLoad()
+        self.route_log = None if profile.create_route_log is None else profile.create_route_log()
         self.rng = random.Random()
         self.checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
         self.generation = 0
@@ -89,7 +93,9 @@ class Channel:
 
     def _reset_loop_state(self) -> None:
         # A new router counts the requests anew, so that a short-lived loop starts no connections in the background.
-        self.router = DirectRouter(self.options, self._query_leader, leader_reads=self.profile.leader_reads)
+        self.router = DirectRouter(
+            self.options, self._query_leader, leader_reads=self.profile.leader_reads, route_log=self.route_log
+        )
         self.bulk_router = DirectRouter(self.options, self._query_leader)
         self.liveness = LivenessProber(partial(self.get, target=PROBE_TARGET, headers={}))
         self.write_buffers = WriteBufferPool()

@@ -75,5 +75,5 @@ async def _try_local_member(transport: Transport, request: Request, consume: Con
         if not isinstance(failure.error, TooManyRequests):  # one caller's limit must not cost the others their route
             member.record_failure(url, sent_s, failure.error.detail)
         return None
-    member.record_success()
+    member.record_success(url)
     return result

@@ -81,6 +81,7 @@ from raftfs.errors import (
     Outcome,
     Overloaded,
     RaftfsError,
+    TooManyRequests,
     Unauthorized,
     Unavailable,
     UnknownOutcome,
@@ -221,7 +222,7 @@ class Transport:
                     attempt = partial(self._attempt, exchange)
                     fetch = partial(self.fetch_without_session, waiting=request)
                     result = await self.credentials.attempt_in_session(request, attempt, fetch, deadline)
-                self._record_success(request, member_url, sent_s, has_member_timed_out)
+                self._record_success(exchange, sent_s, has_member_timed_out)
                 return result
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
@@ -243,8 +244,7 @@ class Transport:
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
                 retries.record_failure(last, direct=True)
                 has_member_timed_out = is_timeout(last.error)
-                if not self.channel.load.is_only_busy(member_url, last.error, sent_s):
-                    self._router.record_failure(member_url)
+                self._record_direct_failure(member_url, last.error, sent_s)
                 member_url = None
                 continue
             retries.record_failure(last)
@@ -252,6 +252,7 @@ class Transport:
                 raise retries.final_error(last) from last.__cause__
             delay_s = _delay_before_retry_s(request, retries, last, deadline)
             failover.record_failure(endpoint, failed_urls)
+            self._log_avoided(endpoint, last.error)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
             await asyncio.sleep(delay_s)
@@ -279,13 +280,23 @@ class Transport:
             return None
         return first_contact.FirstContact(self.options.endpoints, now_s)
 
-    def _record_success(
-        self, request: Request, member_url: str | None, sent_s: float, has_member_timed_out: bool
-    ) -> None:
-        if request.is_small and can_route_directly(request):
-            self.channel.load.record_success(member_url, sent_s)
+    def _record_success(self, exchange: _Exchange[T], sent_s: float, has_member_timed_out: bool) -> None:
+        if exchange.request.is_small and can_route_directly(exchange.request):
+            self.channel.load.record_success(exchange.endpoint if exchange.direct else None, sent_s)
+        if self.channel.route_log is not None:
+            self.channel.route_log.record_success(exchange.endpoint)
         if has_member_timed_out and time.monotonic() - sent_s >= limits.CLIENT_SHORTCUT_S_MAX / 2:
             self._router.end_backoff()  # the endpoint was slow too, so the route was not to blame
+
+    def _record_direct_failure(self, member_url: str, error: RaftfsError, sent_s: float) -> None:
+        if not self.channel.load.is_only_busy(member_url, error, sent_s):
+            self._router.record_failure(member_url)
+            self._log_avoided(member_url, error)
+
+    def _log_avoided(self, url: str, error: RaftfsError) -> None:
+        is_only_busy = isinstance(error, Overloaded | TooManyRequests)
+        if self.channel.route_log is not None and not is_only_busy:
+            self.channel.route_log.record_failure(url, error.detail)
 
     async def _require_root_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""

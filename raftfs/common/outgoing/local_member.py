@@ -56,6 +56,7 @@ class LocalMember:
         self._backoff = Backoff(_PAUSE_S_MIN, _PAUSE_S_MAX)
         self._paused_until_s = -math.inf  # only a later report ends the pause, so no download tests a frozen member
         self._last_outcome_s = -math.inf
+        self._is_failing = False  # the last download that it was asked for has failed
 
     def observe(self, url: str, report: NodeReport) -> None:
         """Record a response. The caller has checked that it is from this cluster, and that the URL is secure."""
@@ -89,7 +90,10 @@ class LocalMember:
         # Behind a sidecar proxy, all connections look local to a node.
         return _Proximity(report.is_local and shares_kernel, shares_kernel, url in self._configured)
 
-    def record_success(self) -> None:
+    def record_success(self, url: str) -> None:
+        if self._is_failing:
+            log.info("downloads use %s, the member on this machine, again", url)
+        self._is_failing = False
         self._last_outcome_s = time.monotonic()
         self._backoff.reset()
 
@@ -100,6 +104,7 @@ class LocalMember:
         pause_s = self._backoff.advance()
         self._last_outcome_s = time.monotonic()
         self._paused_until_s = self._last_outcome_s + pause_s
+        self._is_failing = True
         log.info("downloads avoid %s, the member on this machine, for at least %g s: %s", url, pause_s, reason)
 
 

@@ -92,11 +92,13 @@ class Forwarder:
                     first, pending = pending, None
                     response = await self._try_read_from_node(request, node, silence_s, first)
             except ATTEMPT_ERRORS as error:
-                self.directory.note_failure(node)
-                reason = f"{node}: {str(error) or 'timed out'}"
+                problem = str(error) or "timed out"
+                self.directory.note_failure(node, problem)
+                reason = f"{node}: {problem}"
                 continue
             if response.status == errors.DeadlineExceeded.status:
-                self.directory.note_failure(node)  # its disk may hang: the client's retry should go to another node
+                # Its disk may hang: the client's retry should go to another node.
+                self.directory.note_failure(node, "a read exceeded its deadline")
             else:
                 self.directory.note_success(node)
             if response.status < 500:

@@ -24,6 +24,7 @@ from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.common.net.resolver import RESOLVER
+from raftfs.common.outgoing.route_log import RouteLog
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.errors import Unavailable
 from raftfs.server.frontend.upstream import Upstream
@@ -101,6 +102,7 @@ class NodeDirectory:
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         """Tracks the recent latency of small requests: a node is slow only if it takes clearly longer."""
         self._nodes: dict[str, _NodeStats] = {}  # by URL
+        self._route_log = RouteLog()
         self._leader: str | None = None  # a key of ``_nodes``
         self._leader_term = -1
         self._newest_term = 0  # the highest term that any node has reported
@@ -153,11 +155,12 @@ class NodeDirectory:
         if self._leader == url:
             self._leader = None
 
-    def note_failure(self, url: str) -> None:
+    def note_failure(self, url: str, reason: str) -> None:
         """Record that ``url`` was unreachable. During its backoff, it gets reads only if no other node is left."""
         self.forget_leader(url)
         if url in self._nodes:
             self._nodes[url].backoff.start()
+            self._route_log.record_failure(url, reason)
 
     def note_success(self, url: str, since_s: float | None = None) -> None:
         """End the backoff of a node that responded. ``since_s``, a small request's send time, tracks latency."""
@@ -165,6 +168,7 @@ class NodeDirectory:
             self.adaptive_timeout.record_delay(time.monotonic() - since_s)
         if url in self._nodes:
             self._nodes[url].backoff.reset()
+            self._route_log.record_success(url)
 
     def _is_in_backoff(self, url: str) -> bool:
         return url in self._nodes and self._nodes[url].backoff.is_active
@@ -326,7 +330,10 @@ class NodeDirectory:
         if url in self._configured:
             self._cluster_id = response.cluster_id
             self._identity = response.identity or self._identity
-        node.is_foreign = self._is_other_cluster(response)
+        is_foreign = self._is_other_cluster(response)
+        if is_foreign != node.is_foreign:
+            log.info("%s leads to %s", url, "another cluster, and is not used" if is_foreign else "this cluster again")
+        node.is_foreign = is_foreign
         if node.is_foreign:
             self.forget_leader(url)
             return None

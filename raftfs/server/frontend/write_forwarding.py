@@ -235,13 +235,14 @@ class ForwardedWrite:
             attempt, reason, expired = self._classify_missing_response(), str(error), error.expired
         except CONNECT_ERRORS as error:
             self._lacks_leader = True
-            self._directory.note_failure(leader)
-            attempt, reason = classify_no_response(connected=False, sent=False), f"{leader} cannot be reached: {error}"
+            attempt = classify_no_response(connected=False, sent=False)
+            reason = f"{leader} cannot be reached: {error}"
+            self._directory.note_failure(leader, reason)
         except ATTEMPT_ERRORS as error:
-            if self._request.body.read_error is None:
-                self._directory.note_failure(leader)
-            attempt = self._classify_missing_response()
             reason = f"the connection to {leader} was lost: {str(error) or type(error).__name__}"
+            if self._request.body.read_error is None:
+                self._directory.note_failure(leader, reason)
+            attempt = self._classify_missing_response()
         else:
             self._directory.note_success(leader)
             if self._resumable is not None and self._resumable.try_switch_to_legacy_upload(response):

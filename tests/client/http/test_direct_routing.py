@@ -12,6 +12,7 @@ from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
 from raftfs.common.net.tokens import make_token
+from raftfs.common.outgoing import route_log
 from raftfs.interfaces.mount.store_client import MountClient
 from tests.support.scripted_server import (
     ScriptedServer,
@@ -198,6 +199,41 @@ async def test_failing_leader_costs_one_attempt_before_fallback(
     assert tried.key == done.key, "it could happen twice"
     await fs.write("/f", b"z")
     assert len(site.frontend.seen) == 2
+
+
+@pytest.mark.parametrize(
+    ("client", "code", "lines"),
+    [(GatewayClient, "unavailable", 1), (GatewayClient, "overloaded", 0), (AsyncClient, "unavailable", 0)],
+)
+async def test_only_a_gateway_logs_that_it_avoids_a_failed_leader(
+    site: ScriptedCluster, caplog: pytest.LogCaptureFixture, client: type[AsyncClient], code: str, lines: int
+) -> None:
+    caplog.set_level("INFO", route_log.__name__)
+    async with client(site.frontend.url) as fs:
+        await site.write_until_routed(fs)
+        site.leader.play(problem(503, code, "not_applied"))
+        await asyncio.gather(*(fs.write("/f", b"y") for _ in range(3)))
+    assert [message.split(" while ")[0] for message in caplog.messages] == [f"avoiding {site.leader.url}"] * lines
+
+
+async def test_gateway_logs_an_unusable_leader_url_and_the_outage_of_an_endpoint(
+    site: ScriptedCluster, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    loop = asyncio.get_running_loop()
+    caplog.set_level("INFO", route_log.__name__)
+    site.leader.leader_info = None
+    async with GatewayClient(site.frontend.url) as fs:
+        await site.write_until_routed(fs)
+        site.frontend.play(problem(503, "unavailable", "not_applied"), entry(201))
+        await fs.write("/f", b"y")
+        real_time = loop.time
+        monkeypatch.setattr(loop, "time", lambda: real_time() + 11)
+        await fs.write("/f", b"y")
+    assert [message.split(" while ")[0] for message in caplog.messages] == [
+        f"avoiding {site.leader.url}",
+        f"avoiding {site.frontend.url}",
+        f"no longer avoiding {site.frontend.url}: it serves requests again",
+    ]
 
 
 def delayed(delay_s: float) -> Step:

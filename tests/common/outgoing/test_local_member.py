@@ -53,8 +53,18 @@ def test_member_from_before_a_recovery_is_not_used() -> None:
 def test_failure_counts_unless_another_download_has_started_meanwhile() -> None:
     member = LocalMember([])
     observe(member, "a", ADDRESS)
-    member.record_success()
+    member.record_success("a")
     member.record_failure("a", time.monotonic() - 60, "timed out")
     assert member.url(newest_term=1) == "a"
     member.record_failure("a", time.monotonic(), "timed out")
     assert member.url(newest_term=1) is None
+
+
+def test_recovery_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "raftfs.common.outgoing.local_member")
+    member = LocalMember([])
+    member.record_success("a")
+    member.record_failure("a", time.monotonic(), "timed out")
+    member.record_success("a")
+    member.record_success("a")
+    assert [message.partition(",")[0] for message in caplog.messages] == ["downloads avoid a", "downloads use a"]

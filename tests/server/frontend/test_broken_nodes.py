@@ -13,6 +13,7 @@ import aiohttp
 import pytest
 
 from raftfs.common.http import HttpServer
+from raftfs.common.outgoing import route_log
 from raftfs.limits import PART_BYTES_MAX
 from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.app import FrontendApp
@@ -257,6 +258,47 @@ async def test_read_fails_over_from_a_silent_node(open_frontend: OpenFrontend, h
         for _ in range(3):
             async with http.get(f"{frontend.url}/v1/files/a") as response:
                 assert await response.read() == b"bytes"
+
+
+async def test_reads_avoid_a_failed_node_and_the_log_says_so(
+    open_frontend: OpenFrontend,
+    http: aiohttp.ClientSession,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    loop = asyncio.get_running_loop()
+    now_s = loop.time()
+    caplog.set_level("INFO", route_log.__name__)
+    broken: set[str] = set()
+
+    async def script(exchange: Exchange) -> None:
+        if f"http://{exchange.headers['host']}" in broken:
+            exchange.abort()
+        else:
+            await exchange.respond(200, b"bytes")
+
+    async def read() -> None:
+        async with http.get(f"{frontend.url}/v1/files/a?consistency=stale") as response:
+            assert await response.read() == b"bytes"
+
+    async with ScriptedNode(script) as one, ScriptedNode(script) as two, open_frontend([one.url, two.url]) as frontend:
+        with monkeypatch.context() as frozen:
+            frozen.setattr(loop, "time", lambda: now_s)  # so that no backoff ends by itself
+            broken = {one.url}
+            while not one.requests:
+                await read()
+            one.requests.clear()
+            for _ in range(10):
+                await read()
+            assert not one.requests
+            broken = set()
+            now_s += 11
+            while not one.requests:
+                await read()
+    assert [message.split(" while ")[0] for message in caplog.messages] == [
+        f"avoiding {one.url}",
+        f"no longer avoiding {one.url}: it serves requests again",
+    ]
 
 
 async def test_read_fails_over_from_a_node_that_lacks_the_chunk(

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from aiohttp import web
 
+from raftfs import limits
 from raftfs.server.frontend import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 from tests.support.scripted_server import ScriptedServer
@@ -29,7 +31,8 @@ def report(server: ScriptedServer, leader: ScriptedServer, members: list[Scripte
     }
 
 
-async def test_frontend_reads_only_from_configured_nodes_and_current_members() -> None:
+async def test_frontend_reads_only_from_configured_nodes_and_current_members(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "raftfs.server.frontend")
     async with ScriptedServer() as first, ScriptedServer() as second, ScriptedServer() as third:
         upstream = Upstream()
         directory = NodeDirectory(upstream, [first.url])
@@ -47,9 +50,22 @@ async def test_frontend_reads_only_from_configured_nodes_and_current_members() -
             second.leader_info = None
             assert await directory.find_leader() == first.url
             assert readable_nodes(directory) == {first.url}
+            assert caplog.messages == [f"{third.url} leads to another cluster, and is not used"]
         finally:
             await directory.close()
             await upstream.close()
+
+
+async def test_followers_get_the_reads_that_would_queue_at_the_leader() -> None:
+    leader, follower = "http://127.0.0.1:1", "http://127.0.0.1:2"
+    directory = NodeDirectory(Upstream(), [leader, follower])
+    directory.note_leader_hint(leader)
+    picked = []
+    for _ in range(2 * limits.READS_AHEAD_MAX):
+        picked.append(directory.pick_read_node(set(), prefer_leader=True))
+        directory.add_reads_in_flight(picked[-1], 1)
+    assert follower not in picked[: limits.READS_AHEAD_MAX]
+    assert picked.count(follower) == limits.READS_AHEAD_MAX // 2
 
 
 class SlowServer(ScriptedServer):
