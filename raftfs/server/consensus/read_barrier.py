@@ -10,6 +10,7 @@ from contextvars import ContextVar, Token
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.wording import NO_MAJORITY
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.server.consensus.core.read_index import ReadIndex
@@ -54,6 +55,7 @@ class ReadBarrier:
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
         self._tiebreaker = itertools.count()  # orders reads with equal read indexes in the heap
         self._halt_reason: str | None = None
+        self._entry_waits = waits_at("read_barrier")  # not the round trip for the read index, which every read needs
 
     def __repr__(self) -> str:
         return f"<ReadBarrier, {len(self._waiting)} waiting>"
@@ -93,7 +95,8 @@ class ReadBarrier:
             async with asyncio.timeout(timeout_s):
                 index = await self._obtain_read_index()
                 if self._applied_index() < index:
-                    await self._wait_until_applied(index)
+                    with self._entry_waits.measure():
+                        await self._wait_until_applied(index)
                 return index
         except TimeoutError:
             if self._leader_tracker.leaderless_s() > 0 or not self._has_leader_contact():

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import re
 import socket
-from collections.abc import AsyncIterator, Callable
+import sys
+import tempfile
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -16,8 +20,9 @@ import pytest
 
 from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.common.disk.portability import drop_page_cache
+from raftfs.common.disk.portability import can_read_without_waiting, drop_page_cache
 from raftfs.common.http import HttpServer
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.frames import LENGTH
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.protocol.multiplexing_protocol import (
@@ -61,10 +66,12 @@ class FrameSender:
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
+        self._numbers = itertools.count(1)
 
     def send(self, name: str, *newer_fields: int, method: str = "GET", **headers: str) -> None:
         """Without ``newer_fields`` (``body_bytes_max``, ``accepts_entry``), send what older releases do."""
-        framed = FramedRequest(1, method, f"/v1/files/{name}", encode_headers(list(headers.items())), b"", True)
+        encoded = encode_headers(list(headers.items()))
+        framed = FramedRequest(next(self._numbers), method, f"/v1/files/{name}", encoded, b"", True)
         frame = msgspec.msgpack.encode([*msgspec.structs.astuple(framed)[:7], *newer_fields])
         self._writer.write(LENGTH.pack(len(frame)) + frame)
 
@@ -238,6 +245,59 @@ async def test_get_waits_for_one_barrier(cluster: InProcessCluster, http: aiohtt
             before = cluster.log.barriers
             assert await gateway.read("/file") == LARGE[:size]
             assert cluster.log.barriers == before + 1
+
+
+async def test_concurrent_reads_share_barriers(cluster: InProcessCluster) -> None:
+    reads = 16
+    async with frame_sender(cluster.urls[0]) as sender:
+        barriers = cluster.log.barriers
+        for _ in range(reads):
+            sender.send("medium", MIB, True, Range="bytes=0-99")
+        for _ in range(reads):
+            assert (await sender.receive()).body == MEDIUM[:100]
+    assert cluster.log.barriers - barriers <= reads // 4
+
+
+async def test_only_reads_beyond_a_batch_count_as_waiting(cluster: InProcessCluster) -> None:
+    waits = waits_at("short_chunk_reads")
+    async with frame_sender(cluster.urls[0]) as sender:
+        before_s = waits.total_s()
+        await sender.get("medium")
+        assert waits.total_s() == before_s
+        while waits.total_s() == before_s:  # admission control may split the first bursts
+            for _ in range(64):
+                sender.send("medium", MIB, True, Range="bytes=0-99")
+            for _ in range(64):
+                await sender.receive()
+        after_s = waits.total_s()
+        await sender.get("medium")
+        assert waits.total_s() == after_s
+
+
+@pytest.fixture
+def disk_path() -> Iterator[Path]:
+    """A directory on a file system that can tell what is cached. ``tmp_path`` may be in memory."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp" if sys.platform == "linux" else None) as directory:
+        probe = Path(directory, "probe")
+        probe.write_bytes(b"x")
+        with probe.open("rb") as file:
+            if not can_read_without_waiting(file.fileno()):
+                pytest.skip("the file system cannot tell what is cached")
+        yield Path(directory)
+
+
+async def test_cached_chunk_is_read_while_all_workers_wait_for_the_disk(disk_path: Path) -> None:
+    disk_responds = threading.Event()
+    async with InProcessCluster(disk_path, nodes=1) as cluster, frame_sender(cluster.urls[0]) as sender:
+        await store_file(cluster, "/medium", MEDIUM)
+        await sender.get("medium")  # loads it into the page cache
+        workers = cluster.nodes["n1"].service.context.workers
+        stalled = [asyncio.create_task(workers.run(disk_responds.wait)) for _ in range(workers.threads)]
+        try:
+            assert (await sender.get("medium")).body == MEDIUM
+        finally:
+            disk_responds.set()
+            await asyncio.gather(*stalled)
 
 
 async def test_read_does_not_share_a_barrier_that_started_before_it(cluster: InProcessCluster) -> None:

@@ -10,8 +10,11 @@ from typing import TypeVar
 
 import pytest
 
+from raftfs import limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.errors import Unavailable
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
+from raftfs.server.consensus import FollowerBehind, MovableRead
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.messages import ReadIndexAnswer
@@ -108,6 +111,27 @@ def test_follower_applies_entries_immediately_for_a_read(tmp_path: Path) -> None
             await group.nodes[leader].propose(b"%d" % number, timeout_s=10)
             await group.nodes[follower].barrier(timeout_s=0.01)  # less than the interval at which it applies entries
             assert group.states[follower].commands[-1] == b"%d" % number
+
+    simulate(tmp_path, scenario)
+
+
+def test_movable_read_leaves_a_follower_that_is_behind(tmp_path: Path) -> None:
+    async def scenario(group: MemberGroup, leader: str, follower: str) -> None:
+        now_s = asyncio.get_running_loop().time
+        waits = waits_at("read_barrier")
+        await group.nodes[follower].barrier(timeout_s=10)
+        before_s = waits.total_s()
+        await group.nodes[follower].barrier(timeout_s=10)
+        assert waits.total_s() == before_s, "it has caught up"
+        wire = group.transports[leader]
+        wire.is_lost = lambda peer, message: peer == follower and not isinstance(message, ReadIndexAnswer)
+        await group.nodes[leader].propose(b"unseen", timeout_s=10)
+        started_s = now_s()
+        for _ in range(3):  # only the first one waits
+            with pytest.raises(FollowerBehind), MovableRead():
+                await group.nodes[follower].barrier(timeout_s=10)
+        assert now_s() - started_s < 2 * limits.READ_LAG_S_MAX
+        assert waits.total_s() > before_s
 
     simulate(tmp_path, scenario)
 

@@ -12,10 +12,12 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service import ReadOptions
+from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import MakeDirectory, Page, Remove
+from raftfs.server.state.commands import CommitFile, MakeDirectory, Page, Remove
 from raftfs.server.state.reads.listings import list_entries
 from tests.support.corruption import flip_bit_in_place
 from tests.support.three_services import LINEAR, STALE, FakeCluster, RecordingStore, fake_cluster, only, pieces, until
@@ -67,6 +69,19 @@ async def test_small_range_reads_load_a_chunk_once_and_the_cache_is_bounded(tmp_
             assert [piece async for piece in opened.read(0, 1)]
         assert len(files._read_memory.chunk_cache) == limits.READ_RECENT_CHUNKS_MAX
         assert FIRST not in files._read_memory.chunk_cache
+
+
+async def test_ranges_that_are_too_long_for_block_checksums_load_a_chunk_once(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, store=RecordingStore) as three:
+        await three.put("/f", BIG)
+        await until(lambda: FIRST in three.digests("n2"))
+        opened = await three.services["n2"].files.open("/f", LINEAR)
+        size = limits.READ_BLOCKS_BYTES_MAX + 1
+        for start in range(0, CHUNK - size, size):
+            assert b"".join([piece async for piece in opened.read(start, start + size)]) == BIG[start : start + size]
+        store = three.stores["n2"]
+        assert isinstance(store, RecordingStore)
+        assert store.read == [FIRST]
 
 
 async def test_ranges_outside_the_file_are_rejected(three: FakeCluster) -> None:
@@ -250,6 +265,8 @@ async def test_chunks_held_for_internal_readers_are_bounded(three: FakeCluster) 
     files = three.leader.files
     files._read_memory.wait_timeout_s = 0.05
     capacity = limits.READ_BYTES_MAX // CHUNK
+    waits = waits_at("download_memory")
+    before_s = waits.total_s()
     async with AsyncExitStack() as stack:
         for _ in range(capacity):
             stream = (await files.open("/f", LINEAR)).read(0, len(BIG))
@@ -258,9 +275,68 @@ async def test_chunks_held_for_internal_readers_are_bounded(three: FakeCluster) 
         assert files._read_memory.current_chunks.used + files._read_memory.read_ahead.used <= (
             limits.READ_BYTES_MAX + limits.READ_AHEAD_BYTES_MAX
         )
+        assert waits.total_s() == before_s
         with pytest.raises(errors.Overloaded):
             await three.read("n1", "/f")
+        assert waits.total_s() > before_s
     assert await three.read("n1", "/f") == BIG
+
+
+async def test_patches_held_for_readers_are_bounded(three: FakeCluster) -> None:
+    patch = os.urandom(100_000)
+    await three.put("/f", BIG)
+    rest = Slice("/f", len(patch), len(BIG) - len(patch))
+    await three.leader.composer.compose(CommitFile("/f", 0), [patch, rest], WriteOptions())
+    files = three.leader.files
+    files._read_memory.wait_timeout_s = 0.05
+    waits = waits_at("download_patches")
+    before_s = waits.total_s()
+    async with AsyncExitStack() as stack:
+        await stack.enter_async_context(files._read_memory.patches.hold(limits.READ_PATCH_BYTES_MAX - 2 * len(patch)))
+        for _ in range(2):
+            stream = (await files.open("/f", LINEAR)).read(0, len(BIG))
+            await stack.enter_async_context(aclosing(stream))
+            await anext(stream)
+        assert waits.total_s() == before_s
+        with pytest.raises(errors.Overloaded):
+            await three.read("n1", "/f")
+        assert waits.total_s() > before_s
+    assert await three.read("n1", "/f") == patch + BIG[len(patch) :]
+
+
+async def test_next_chunks_are_requested_before_the_first_has_arrived(three: FakeCluster) -> None:
+    async with three.member_down("n3"):
+        await three.put("/f", BIG)
+    three.network.block("n1", "chunk.get")
+    read = asyncio.create_task(three.read("n3", "/f"))
+    await until(lambda: three.network.requests["n1", "chunk.get"] == 3)
+    three.network.unblock("n1", "chunk.get")
+    assert await read == BIG
+
+
+async def test_downloads_without_memory_fetch_few_missing_chunks_at_once(three: FakeCluster) -> None:
+    """Such a download reads blocks, but its node needs the whole chunk to restore its replica."""
+    files = [os.urandom(100_000) for _ in range(3 * limits.CHUNK_TRANSFERS_AT_ONCE_MAX)]
+    async with three.member_down("n3"):
+        for number, data in enumerate(files):
+            await three.put(f"/{number}", data)
+    service = three.services["n3"].files
+    requests = three.network.requests
+    waits = waits_at("download_repairs")
+    before_s = waits.total_s()
+
+    async def download(number: int) -> bytes:
+        opened = await service.open(f"/{number}", LINEAR)
+        return b"".join([piece async for piece in opened.read_for_client(0, opened.stat.size)])
+
+    three.network.block("n1", "chunk.get")
+    async with service._read_memory.current_chunks.hold(limits.READ_BYTES_MAX):
+        downloads = asyncio.gather(*map(download, range(len(files))))
+        await until(lambda: waits.total_s() > before_s or requests["n1", "chunk.get"] == len(files))
+        await until(lambda: requests["n1", "chunk.get"] >= limits.CHUNK_TRANSFERS_AT_ONCE_MAX)
+        three.network.unblock("n1", "chunk.get")
+        assert await downloads == files
+    assert three.network.peak_in_flight["n1"] == limits.CHUNK_TRANSFERS_AT_ONCE_MAX * len(FIRST)
 
 
 async def test_cursor_ahead_of_a_lagging_node_raises_unavailable(three: FakeCluster) -> None:
