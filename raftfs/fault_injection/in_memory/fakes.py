@@ -108,6 +108,7 @@ class FakeNetwork:
         self.emptied: set[str] = set()  # members in ``down`` at whose address a node without data runs
         self.cut: set[frozenset[str]] = set()
         self.corrupting_peers: set[str] = set()
+        self.bytes_per_s: float | None = None  # the rate that every link reports; it delays nothing
         self.in_flight: Counter[str] = Counter()
         self.peak_in_flight: Counter[str] = Counter()
         self.requests: Counter[tuple[str, str]] = Counter()
@@ -190,7 +191,7 @@ class FakeTransport:
         return peer in self._network.emptied
 
     def link_state(self, peer: str) -> BulkTransferState:
-        return BulkTransferState()
+        return BulkTransferState(bytes_per_s=self._network.bytes_per_s)
 
 
 class FakeLog:

@@ -105,6 +105,26 @@ async def test_member_offers_downloads_while_an_upload_is_arriving(cluster: Fake
         assert member.cluster.serves_downloads
 
 
+@pytest.mark.parametrize(("bytes_per_s", "at_once"), [(1e6, 1), (1e9, limits.CHUNK_TRANSFERS_AT_ONCE_MAX)])
+async def test_backfill_keeps_the_queue_of_a_slow_link_short(
+    cluster: FakeCluster, bytes_per_s: float, at_once: int
+) -> None:
+    """A read that needs a missing chunk waits behind all of these transfers."""
+    async with cluster.member_down("n3"):
+        for number in range(2 * limits.CHUNK_TRANSFERS_AT_ONCE_MAX):
+            await cluster.put(f"/{number}", os.urandom(limits.BATCHED_CHUNK_BYTES_MAX + 1))
+    cluster.log.catch_up("n3")
+    cluster.network.bytes_per_s = bytes_per_s
+    cluster.network.block("n1", "chunk.get")
+    backfill = asyncio.create_task(cluster.backfill("n3"))
+    await until(lambda: requests(cluster, "chunk.get") > 0)
+    await asyncio.sleep(0.05)  # any further transfer starts within a few iterations of the event loop
+    assert requests(cluster, "chunk.get") == at_once
+    cluster.network.unblock("n1", "chunk.get")
+    await backfill
+    assert cluster.missing_chunks("n3") == 0
+
+
 async def test_small_chunks_are_fetched_in_batches(cluster: FakeCluster) -> None:
     digests = await add_chunks(cluster, "n1", limits.BACKFILL_BATCH_CHUNKS + 1)
     await cluster.backfill("n3")

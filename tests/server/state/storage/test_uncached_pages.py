@@ -18,7 +18,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import CommitFile, Envelope, Remove, Transaction, encode
 from raftfs.server.state.reads.connection import ReadConnection
-from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.storage.packs import CorruptContent
 from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import FINGERPRINT, Driver
@@ -92,6 +92,15 @@ async def test_cached_lookup_needs_no_thread(state: ColdState, caplog: pytest.Lo
     assert "waits for the disk" in caplog.text  # a direct query cannot be repeated
     assert await when_cached(state.read, PATHS[300]) == expected
     assert state.loads == 0
+
+
+async def test_repeated_lookup_reads_and_verifies_no_page(state: ColdState) -> None:
+    """SQLite's own cache saves that. Without it, the lookup would stop at a page that the kernel has evicted."""
+    expected = state.reader.run_query(stat_path, PATHS[300])
+    verifier = state.machine._db.verifier
+    for fd in (verifier.fd, verifier.wal.fd):
+        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+    assert if_cached(state.reader.run_query, stat_path, PATHS[300]) == expected
 
 
 async def test_lookups_see_one_recent_state_beside_a_writer(state: ColdState) -> None:
