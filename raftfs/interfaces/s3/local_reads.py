@@ -19,6 +19,7 @@ import msgspec
 from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.contexts import fresh_context
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.protocol.local_reads import (
     BARRIER_TARGET,
@@ -72,6 +73,7 @@ class LocalReads:
         self._store = store
         self._loop = asyncio.get_running_loop()
         self._queued: list[_Read] = []  # Invariant: no barrier that was already sent is used for these.
+        self._waits = waits_at("local_read_batch")
         self._server: asyncio.Task[None] | None = None  # serves ``_queued``
         self._reporter: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -145,6 +147,8 @@ class LocalReads:
         try:
             while self._queued:
                 batch, keys = self._take_batch()
+                left_behind = len(self._queued)
+                self._waits.add_waiters(left_behind)
                 try:
                     url = self._member_url or await self._find_member_url()
                     known_state = self._replica.barrier_query()
@@ -158,6 +162,8 @@ class LocalReads:
                 else:
                     self._record_success()
                     self._track_changes(has_changed=self._replica.barrier_query() != known_state)
+                finally:
+                    self._waits.add_waiters(-left_behind)
         finally:
             self._server = None
             self._served_s = self._loop.time()

@@ -23,6 +23,9 @@ from boto3.s3.transfer import TransferConfig
 
 from raftfs import limits
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.tls import frontend_credentials
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
@@ -30,6 +33,7 @@ from raftfs.config import FrontendTLS
 from raftfs.errors import Pruned
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.call import S3GatewaySettings
+from raftfs.interfaces.s3.local_reads import LocalReads
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
@@ -252,6 +256,28 @@ def test_permissions_and_revocation_apply_to_the_next_read(site: Site) -> None:
     assert re.search(r'caller="limited".*status=403', site.cluster.log_tail("n1", 200))
     fs.admin.tokens.revoke("limited")
     assert site.request("/bucket/small", **key).startswith(b"HTTP/1.1 403")
+
+
+async def test_crowd_of_keys_is_split_into_batches_that_the_node_accepts(site: Site) -> None:
+    tokens = site.plain.fs.admin.tokens
+    names = [f"crowd{number}" for number in range(limits.LOCAL_READ_KEYS_MAX + 1)]
+    secrets = await asyncio.to_thread(lambda: [tokens.create(name, ["reader:/"]) for name in names])
+    waits = waits_at("local_read_batch")
+    assert site.cluster.token is not None
+    async with GatewayClient(site.cluster.url, token=site.cluster.token.read_text().strip()) as store:
+        while store.cached_leader_url is None:
+            await store.stat("/bucket/small")
+        reads = LocalReads(LocalReplica(site.cluster.data_dir("n1")), store)
+        results = asyncio.Queue[Any]()
+        before_s = waits.total_s()
+        try:
+            for secret in secrets:
+                client = store.acting_as(Credentials(secret))
+                assert reads.try_start(client, "/bucket/small", True, None, results.put_nowait)
+            assert None not in [await results.get() for _ in secrets]
+        finally:
+            await reads.close()
+    assert waits.total_s() > before_s
 
 
 def test_key_with_a_rate_limit_is_counted_by_the_node(site: Site) -> None:
