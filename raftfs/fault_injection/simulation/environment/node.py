@@ -106,6 +106,9 @@ class EmptyChunkStore(SimChunkStore):
     def report_unreferenced(self, digests: Iterable[bytes]) -> None:
         pass
 
+    def purge_evicted_and_quarantined(self, is_referenced: Callable[[bytes], bool]) -> None:
+        pass
+
     def collect(self, *_: object, **__: object) -> GarbageCollectionReport:
         return GarbageCollectionReport(0, 0, 0)
 
