@@ -57,7 +57,7 @@ _TRAILING_S_MAX: Final = 10.0  # for replicas still in flight after their write 
 
 
 class Links(Protocol):
-    """What the transport has observed. Reading it causes no I/O."""
+    """The state of the links, as the transport has observed it. Reading it causes no I/O."""
 
     def connected(self, peer: str) -> bool: ...
     def link_state(self, peer: str) -> BulkTransferState: ...
@@ -78,8 +78,8 @@ class Suspension(NamedTuple):
 
 
 @dataclass
-class History:
-    """What this node has learned about a member. It is discarded when the member is replaced, moved or removed."""
+class PeerHistory:
+    """The rates and verdicts of a member. They are discarded when the member is replaced, moved or removed."""
 
     verdicts: dict[Verdict, float] = field(default_factory=dict)  # → when it expires
     bytes_per_s: float = 0.0  # of the last direct transfer, however old; 0 until the link is measured
@@ -96,7 +96,7 @@ class History:
 class Peer:
     """The record of a member. Each count is decremented by the transfer that incremented it."""
 
-    history: History = field(default_factory=History)
+    history: PeerHistory = field(default_factory=PeerHistory)
     pending_requests: int = 0
     waiting_since_s: float = 0.0  # its last response, or the request that ended an idle period
     backlog: int = 0  # relayed chunks that have arrived there, and wait for its disk
@@ -188,10 +188,10 @@ class PeerTable:
             del self._peers[other].history.suspensions[member]
         for other_peer in self._peers.values():
             other_peer.history.hop_bytes_per_s.pop(member, None)
-        peer.history = History()
+        peer.history = PeerHistory()
         peer.waiting_since_s = self._now()
 
-    def _history(self, member: str) -> History:
+    def _history(self, member: str) -> PeerHistory:
         return self._records()[member].history
 
     # --- events ------------------------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""What a member of a relay chain acknowledges."""
+"""The acknowledgements of a member of a relay chain."""
 
 from __future__ import annotations
 
