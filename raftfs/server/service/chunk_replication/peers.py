@@ -45,7 +45,6 @@ _UPLOADER_WEIGHT: Final = 0.6
 _BACKLOG_CHUNKS_MAX: Final = 4  # more than another member has
 
 # Hops, the links between neighbors in a chain.
-_HOP_MARGIN: Final = 0.7  # rates vary, and a hop that is about as fast as a direct transfer still relieves the leader
 _SUSPENSION_S_MIN: Final = 30.0
 _SUSPENSION_S_MAX: Final = 3600.0
 _SUSPENSION_GROWTH: Final = 4
@@ -87,7 +86,6 @@ class PeerHistory:
     delayed_turn: int = 0  # orders the members by when they last delayed others; 0 if it never did
     relayed_s: float = -math.inf  # when it last reported bytes from a relay
     relayed_bytes_per_s: float | None = None  # in that report
-    hop_bytes_per_s: dict[str, float] = field(default_factory=dict)  # by source, as last reported
     suspensions: dict[str, Suspension] = field(default_factory=dict)  # by the hop's other end, which has the same entry
     ungrouped_until_s: float = -math.inf  # its release lacks ``chunk.add``, which is not tried again until then
 
@@ -111,10 +109,19 @@ class WatchedChunk(NamedTuple):
     member: str
     chain: Sequence[str]
     source: str | None  # the member that it pulls from; None if the leader sends the bytes
-    size: int
     is_ordered: bool
     watched_s: float
     idle_s: float  # since this chunk, or one ahead of it, last moved
+
+
+class PullReport(NamedTuple):
+    """A member's report that bytes of a chunk are arriving from ``source``."""
+
+    member: str
+    source: str
+    size: int
+    elapsed_s: float  # since it was told to pull the chunk
+    bytes_per_s: float
 
 
 def _log_verdict(member: str, change: str, reason: str) -> None:
@@ -128,7 +135,7 @@ def _identity(configuration: Configuration, member: str) -> tuple[str, str] | No
     return None if record is None else (record.uuid, record.peer)
 
 
-def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float) -> bool:
+def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float = 1.0) -> bool:
     """Return True if a link is much slower than another, even if it was measured while ``sharing`` transfers divided
     the sender's bandwidth."""
     return bytes_per_s * sharing * _OUTPACED_FACTOR < other_bytes_per_s
@@ -182,12 +189,8 @@ class PeerTable:
         reason = "it was replaced, moved or removed"
         for verdict in [*peer.history.verdicts]:
             self._lift_verdict(member, verdict, reason)
-        for other, suspension in peer.history.suspensions.items():
-            if self._now() < suspension.until_s:
-                _log_verdict(member, f"may exchange relayed chunks with {other} again", reason)
-            del self._peers[other].history.suspensions[member]
-        for other_peer in self._peers.values():
-            other_peer.history.hop_bytes_per_s.pop(member, None)
+        for other in [*peer.history.suspensions]:
+            self._lift_suspension(other, member, reason)
         peer.history = PeerHistory()
         peer.waiting_since_s = self._now()
 
@@ -219,11 +222,10 @@ class PeerTable:
         finally:
             peer.queued_behind[first] -= 1
 
-    def record_relay_progress(self, member: str, source: str, bytes_per_s: float | None) -> None:
+    def record_relay_progress(self, member: str, bytes_per_s: float | None) -> None:
         history = self._history(member)
         history.relayed_s = self._now()
         history.relayed_bytes_per_s = bytes_per_s
-        history.hop_bytes_per_s[source] = bytes_per_s or math.inf
 
     def record_backlog(self, member: str, change: int) -> None:
         self._records()[member].backlog += change
@@ -290,6 +292,13 @@ class PeerTable:
     def _lift_verdict(self, member: str, verdict: Verdict, reason: str) -> None:
         if self._history(member).verdicts.pop(verdict, None) is not None:
             _log_verdict(member, f"is no longer {verdict.value}", reason)
+
+    def _lift_suspension(self, source: str, member: str, reason: str) -> None:
+        """Use the hop again, and forget its earlier failures."""
+        if self.is_hop_suspended(source, member):
+            _log_verdict(member, f"may exchange relayed chunks with {source} again", reason)
+        self._history(member).suspensions.pop(source, None)
+        self._history(source).suspensions.pop(member, None)
 
     def _members_with(self, verdict: Verdict) -> set[str]:
         """Return the members that have the verdict, and lift it from those for which it has expired."""
@@ -460,18 +469,27 @@ class PeerTable:
         return False
 
     def judge_hop(self, chunk: WatchedChunk) -> None:
-        """Suspend the chunk's hop if it carries nothing, or less than sending to the whole chain directly would."""
-        if chunk.watched_s < _PATIENCE_S or chunk.source is None or not chunk.is_ordered:
-            return
-        self._update_rates(chunk.chain)
-        history = self._history(chunk.member)
-        share = max(self._history(member).bytes_per_s for member in chunk.chain) / len(chunk.chain)
-        rate_min = _HOP_MARGIN * min(history.bytes_per_s, share)
-        is_overdue = chunk.watched_s * rate_min > chunk.size
-        if chunk.idle_s >= _HOP_PATIENCE_S:
+        """Suspend the chunk's hop if it carries nothing."""
+        if chunk.source is not None and chunk.is_ordered and chunk.idle_s >= _HOP_PATIENCE_S:
             self.record_hop_failure(chunk.source, chunk.member, "no bytes arrive")
-        elif is_overdue and history.hop_bytes_per_s.get(chunk.source, math.inf) < rate_min:
-            self.record_hop_failure(chunk.source, chunk.member, "a direct transfer is faster")
+
+    def judge_pull(self, pull: PullReport) -> None:
+        """Suspend a hop while the leader's own link to the member outpaces it.
+
+        A member whose link is busy, as with an upload through its gateway, looks like a slow hop at first. The pulls
+        that were given up continue to report, and end the suspension if the hop recovers or the direct transfers
+        turn out to be as slow.
+        """
+        self._update_rates([pull.member])
+        direct_bytes_per_s = self._history(pull.member).bytes_per_s
+        rates = (
+            f"it receives {pull.bytes_per_s / 1e6:.2f} MB/s that way, and {direct_bytes_per_s / 1e6:.2f} MB/s directly"
+        )
+        if not _is_outpaced(pull.bytes_per_s, direct_bytes_per_s):
+            self._lift_suspension(pull.source, pull.member, rates)
+        # The rate may be that of a short dip, so the chunk as a whole must be late too.
+        elif pull.elapsed_s >= _PATIENCE_S and _is_outpaced(pull.size / pull.elapsed_s, direct_bytes_per_s):
+            self.record_hop_failure(pull.source, pull.member, rates)
 
     def _choose_chain_members(self, targets: Sequence[str]) -> list[str]:
         # A very slow link takes little of the leader's bandwidth, and direct transfers keep measuring it.

@@ -19,7 +19,7 @@ from raftfs.limits import CHUNK_BYTES
 from raftfs.server.consensus import Configuration
 from raftfs.server.consensus.log.membership import MemberRecord
 from raftfs.server.consensus.transport.link_state import BulkTransferState
-from raftfs.server.service.chunk_replication.peers import PeerTable, WatchedChunk
+from raftfs.server.service.chunk_replication.peers import PeerTable, PullReport, WatchedChunk
 from raftfs.server.service.chunk_replication.relay.messages import PROGRESS_PERIOD_S
 
 TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
@@ -120,8 +120,10 @@ class Scenario:
         for member, change in changes.items():
             self.peers.record_backlog(member, int(change))
 
-    def relayed_bytes_move(self, member: str, *, source: str, rate: str) -> None:
-        self.peers.record_relay_progress(member, source, float(rate) * MB)
+    def pulling(self, member: str, *, source: str, rate: str, seconds: str) -> None:
+        """The member reports the progress of a pull that was ordered ``seconds`` ago."""
+        self.peers.record_relay_progress(member, float(rate) * MB)
+        self.peers.judge_pull(PullReport(member, source, CHUNK_BYTES, float(seconds), float(rate) * MB))
 
     # --- questions ---
 
@@ -156,7 +158,7 @@ class Scenario:
         position = members.index(member)
         source = members[position - 1] if position else None
         watched_s = int(checks) * PROGRESS_PERIOD_S
-        chunk = WatchedChunk(member, members, source, CHUNK_BYTES, True, watched_s, int(idle) * PROGRESS_PERIOD_S)
+        chunk = WatchedChunk(member, members, source, True, watched_s, int(idle) * PROGRESS_PERIOD_S)
         decisions = []
         if self.peers.judge_relay(chunk):
             decisions.append(f"bypass {member}")

@@ -18,7 +18,7 @@ from raftfs import limits
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.errors import RaftfsError, StorageFull, Unavailable
-from raftfs.server.service.chunk_replication.peers import PeerTable, WatchedChunk
+from raftfs.server.service.chunk_replication.peers import PeerTable, PullReport, WatchedChunk
 from raftfs.server.service.chunk_replication.relay import messages
 from raftfs.server.service.context import Buffer, ServiceContext
 
@@ -37,12 +37,16 @@ class Leg:
     size: int
     grouped: bool
     source: str | None = None  # the member that it pulls from; None if the leader sends the bytes
-    is_ordered: bool = False
+    ordered_s: float | None = None
     has_arrived: bool = False  # in the member's memory, which is not a replica
     reported_s: float = -math.inf
     hop_slot: asyncio.Semaphore | None = None  # held from the order until the arrival
     # Set when the next member should stop waiting: to pull the chunk if it has arrived, or else to bypass this one.
     released: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def is_ordered(self) -> bool:
+        return self.ordered_s is not None
 
     @property
     def later_members(self) -> Sequence[str]:
@@ -127,7 +131,7 @@ class RelaySender:
                 leg.hop_slot = slots
             async with self._windows[leg.member].hold(leg.size):
                 started = self._clock.monotonic()
-                leg.is_ordered = True
+                leg.ordered_s = self._now()
                 self._orders[number] = leg
                 with self._peers.track_request(leg.member):
                     await self._request(leg, [messages.encode_order(order), data])
@@ -152,11 +156,14 @@ class RelaySender:
     async def _on_progress(self, peer: str, payload: memoryview) -> bytes:
         progress = messages.decode(payload, messages.Progress)
         leg = self._orders.get(progress.number)
-        if leg is None or leg.member != peer:
+        if leg is None or leg.member != peer or leg.ordered_s is None:
             return b""
         leg.reported_s = self._now()
         if leg.source is not None:
-            self._peers.record_relay_progress(peer, leg.source, progress.bytes_per_s)
+            self._peers.record_relay_progress(peer, progress.bytes_per_s)
+            if progress.bytes_per_s is not None:
+                elapsed_s = leg.reported_s - leg.ordered_s
+                self._peers.judge_pull(PullReport(peer, leg.source, leg.size, elapsed_s, progress.bytes_per_s))
         if progress.has_arrived:
             self._record_arrival(leg)
         return b""
@@ -183,7 +190,7 @@ class RelaySender:
                 return True
             watched_s += messages.PROGRESS_PERIOD_S
             idle_s = idle_s + messages.PROGRESS_PERIOD_S if self._progress_mark(leg) == before else 0.0
-            chunk = WatchedChunk(leg.member, leg.chain, leg.source, leg.size, leg.is_ordered, watched_s, idle_s)
+            chunk = WatchedChunk(leg.member, leg.chain, leg.source, leg.is_ordered, watched_s, idle_s)
             if not leg.released.is_set() and self._peers.judge_relay(chunk):
                 leg.released.set()  # its own transfer continues
             self._peers.judge_hop(chunk)
