@@ -109,6 +109,7 @@ class WatchedChunk(NamedTuple):
     member: str
     chain: Sequence[str]
     source: str | None  # the member that it pulls from; None if the leader sends the bytes
+    size: int
     is_ordered: bool
     watched_s: float
     idle_s: float  # since this chunk, or one ahead of it, last moved
@@ -139,6 +140,12 @@ def _is_outpaced(bytes_per_s: float, other_bytes_per_s: float, sharing: float = 
     """Return True if a link is much slower than another, even if it was measured while ``sharing`` transfers divided
     the sender's bandwidth."""
     return bytes_per_s * sharing * _OUTPACED_FACTOR < other_bytes_per_s
+
+
+def _is_overdue(size: int, elapsed_s: float, other_bytes_per_s: float) -> bool:
+    """Return True if another link would have carried a chunk several times by now. A low rate alone is no reason to
+    send a chunk twice: half a second in which a machine was busy is enough to cause it."""
+    return elapsed_s >= _PATIENCE_S and _is_outpaced(size / elapsed_s, other_bytes_per_s)
 
 
 class PeerTable:
@@ -487,8 +494,7 @@ class PeerTable:
         )
         if not _is_outpaced(pull.bytes_per_s, direct_bytes_per_s):
             self._lift_suspension(pull.source, pull.member, rates)
-        # The rate may be that of a short dip, so the chunk as a whole must be late too.
-        elif pull.elapsed_s >= _PATIENCE_S and _is_outpaced(pull.size / pull.elapsed_s, direct_bytes_per_s):
+        elif _is_overdue(pull.size, pull.elapsed_s, direct_bytes_per_s):
             self.record_hop_failure(pull.source, pull.member, rates)
 
     def _choose_chain_members(self, targets: Sequence[str]) -> list[str]:
@@ -537,7 +543,8 @@ class PeerTable:
         rate = self._history(chunk.member).bytes_per_s
         if not rate:  # replaced since the chain was planned
             return False
-        return _is_outpaced(rate, self._history(next_member).bytes_per_s, max(busy_links, 1))
+        next_rate = self._history(next_member).bytes_per_s
+        return _is_outpaced(rate, next_rate, max(busy_links, 1)) and _is_overdue(chunk.size, chunk.watched_s, next_rate)
 
     # --- must the sender wait? ---------------------------------------------------------------------------------------
 

@@ -158,7 +158,7 @@ class Scenario:
         position = members.index(member)
         source = members[position - 1] if position else None
         watched_s = int(checks) * PROGRESS_PERIOD_S
-        chunk = WatchedChunk(member, members, source, True, watched_s, int(idle) * PROGRESS_PERIOD_S)
+        chunk = WatchedChunk(member, members, source, CHUNK_BYTES, True, watched_s, int(idle) * PROGRESS_PERIOD_S)
         decisions = []
         if self.peers.judge_relay(chunk):
             decisions.append(f"bypass {member}")
@@ -249,6 +249,13 @@ def test_slow_disk_stays_last_after_it_has_caught_up() -> None:
     scenario.backlog(a="-12")
     scenario.sleep("1e6")
     assert scenario.chain() == "b > a"
+
+
+def test_short_dip_in_the_rate_of_a_relay_causes_no_bypass() -> None:
+    scenario = measured(a=0.8, b=0.8)
+    scenario.rate(a="0.15")
+    assert scenario.watch("a", chain="a>b", checks="4") == "keep waiting"
+    assert scenario.watch("a", chain="a>b", checks="88") == "bypass a"
 
 
 def test_chain_avoids_a_suspended_hop() -> None:

@@ -190,7 +190,7 @@ class RelaySender:
                 return True
             watched_s += messages.PROGRESS_PERIOD_S
             idle_s = idle_s + messages.PROGRESS_PERIOD_S if self._progress_mark(leg) == before else 0.0
-            chunk = WatchedChunk(leg.member, leg.chain, leg.source, leg.is_ordered, watched_s, idle_s)
+            chunk = WatchedChunk(leg.member, leg.chain, leg.source, leg.size, leg.is_ordered, watched_s, idle_s)
             if not leg.released.is_set() and self._peers.judge_relay(chunk):
                 leg.released.set()  # its own transfer continues
             self._peers.judge_hop(chunk)
