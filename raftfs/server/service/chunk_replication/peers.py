@@ -69,6 +69,7 @@ class Verdict(enum.Enum):
     OUTPACED = "skipped for its slow link"  # by reads, new chunks and chains
     FULL = "skipped as full"  # by new chunks
     UNCHAINED = "left out of relay chains"
+    UNGROUPED = "left out of fsync groups"  # its release lacks ``chunk.add``
 
 
 class Suspension(NamedTuple):
@@ -87,7 +88,6 @@ class PeerHistory:
     relayed_s: float = -math.inf  # when it last reported bytes from a relay
     relayed_bytes_per_s: float | None = None  # in that report
     suspensions: dict[str, Suspension] = field(default_factory=dict)  # by the hop's other end, which has the same entry
-    ungrouped_until_s: float = -math.inf  # its release lacks ``chunk.add``, which is not tried again until then
 
 
 @dataclass
@@ -263,7 +263,7 @@ class PeerTable:
         self._pass_verdict(member, Verdict.FULL, _SKIP_S, "it has no space for a chunk")
 
     def record_group_rejected(self, member: str) -> None:
-        self._history(member).ungrouped_until_s = self._now() + limits.CHUNK_GROUPS_PAUSE_S
+        self._pass_verdict(member, Verdict.UNGROUPED, limits.CHUNK_GROUPS_PAUSE_S, "its release rejects them")
 
     def record_hop_failure(self, source: str, member: str, reason: str) -> None:
         """Avoid a hop for a while, and for longer each time that it fails again."""
@@ -386,7 +386,7 @@ class PeerTable:
         return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
 
     def accepts_groups(self, member: str) -> bool:
-        return self._history(member).ungrouped_until_s < self._now()
+        return member not in self._members_with(Verdict.UNGROUPED)
 
     def _full_members(self) -> set[str]:
         full = self._members_with(Verdict.FULL)
