@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftfs.common.contexts import fresh_context
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.frames import LENGTH, Connection
 from raftfs.common.net.send_window import SendWindow
@@ -102,6 +103,8 @@ class PacedConnection(Connection):
         self._queues: tuple[deque[QueuedFrame], deque[QueuedFrame]] = deque(), deque()
         self._share_bytes = [0, 0]  # sent from each queue since the two started to compete
         self._frame_count = 0
+        self._waits = waits_at("send_window")
+        self._waiting_frames = 0  # as last reported to ``_waits``
         self._timer: asyncio.TimerHandle | None = None  # sends the next segment
         self._in_flight: deque[tuple[int, QueuedFrame]] = deque()  # sent frames, with the mark count at that time
         self._partial_frames: list[_PartialFrame | None] = [None, None]
@@ -140,6 +143,7 @@ class PacedConnection(Connection):
                 if frame in queue:
                     queue.remove(frame)
                     self.queued_bytes -= frame.size
+            self._report_waiting_frames()
 
     def last_progress_s(self, frame: QueuedFrame) -> float:
         """Return when ``frame``, or a frame ahead of it, last made progress towards the peer."""
@@ -158,6 +162,7 @@ class PacedConnection(Connection):
     def connection_lost(self, exc: Exception | None) -> None:
         for queue in self._queues:
             queue.clear()
+        self._report_waiting_frames()
         self.queued_bytes, self._partial_frames = 0, [None, None]
         super().connection_lost(exc)
 
@@ -170,8 +175,15 @@ class PacedConnection(Connection):
                 self._timer = asyncio.get_running_loop().call_later(
                     wait_s, self._send_queued_segments, context=fresh_context()
                 )
-                return
+                break
             self._send_segment(self._pick_next_send_queue(now_s), now_s)
+        self._report_waiting_frames()
+
+    def _report_waiting_frames(self) -> None:
+        count = len(self._queues[0]) + len(self._queues[1])
+        if count != self._waiting_frames:
+            self._waits.add_waiters(count - self._waiting_frames)
+            self._waiting_frames = count
 
     def _pick_next_send_queue(self, now_s: float) -> int:
         first, second = self._queues

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from raftfs.common.limit_waits import waits_at
 from raftfs.limits import CHUNK_BYTES, LARGE_WRITES_AT_ONCE_MAX
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.polling import until
@@ -104,8 +105,10 @@ async def test_bad_link_between_followers_is_avoided(tmp_path: Path, bytes_per_s
         cluster.network.limit(math.inf)
         relay, other = next_chain(cluster)
         cluster.network.pair_bytes_per_s[frozenset((relay, other))] = bytes_per_s
-        await upload(cluster, 6, ack="all")
+        waited_s = waits_at("relay_pulls").total_s()
+        await asyncio.gather(upload(cluster, 10, ack="all"), upload(cluster, 10, ack="all"))
         assert chunks_sent(cluster, relay) < 1
+        assert waits_at("relay_pulls").total_s() > waited_s
         assert next_chain(cluster) == []
 
 

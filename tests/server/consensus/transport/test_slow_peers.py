@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.paced_connection import PacedConnection
 from raftfs.errors import Unavailable
@@ -77,6 +78,18 @@ async def test_small_requests_overtake_chunks_and_cancelled_ones_are_not_sent() 
             chunk.cancel()
         await asyncio.gather(*chunks, return_exceptions=True)
         assert 0 < a.link_state("b").queued_bytes < 4 * MIB
+
+
+async def test_wait_for_the_send_window_is_counted_until_the_connection_ends() -> None:
+    waits = waits_at("send_window")
+    async with slow_pair(2 * MBIT) as (a, _, network):
+        before_s = waits.total_s()
+        request = asyncio.create_task(a.request("b", "echo", bytes(4 * MIB), timeout_s=60))
+        await until(lambda: network.received_bytes("b") > 16 * 1024)
+        assert waits.total_s() > before_s
+    with pytest.raises(Unavailable):
+        await request
+    await until(lambda: waits.total_s() == waits.total_s())
 
 
 async def test_entries_keep_their_order_and_both_sides_see_liveness_meanwhile() -> None:

@@ -13,6 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftfs import errors, limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.uploading.body import UploadBody
@@ -287,10 +288,12 @@ async def test_chunks_are_resent_if_their_acknowledgements_are_too_old(three: Fa
 
 async def test_slow_peer_does_not_delay_the_quorum_and_its_backlog_is_bounded(three: FakeCluster) -> None:
     block_puts(three, "n3")
+    waited_s = waits_at("peer_bytes").total_s()
     body = os.urandom(limits.PEER_BYTES_TRAILING_MAX + 2 * limits.CHUNK_BYTES)
     await three.put("/f", body)
     assert await three.read("n2", "/f") == body
     assert three.network.peak_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
+    assert waits_at("peer_bytes").total_s() > waited_s
     assert three.leader.replicas.counters.skipped > 0
     unblock_puts(three, "n3")
     await until(lambda: three.network.in_flight["n3"] == 0)

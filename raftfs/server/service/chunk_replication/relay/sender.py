@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.errors import RaftfsError, StorageFull, Unavailable
@@ -22,7 +23,9 @@ from raftfs.server.service.chunk_replication.peers import PeerTable, PullReport,
 from raftfs.server.service.chunk_replication.relay import messages
 from raftfs.server.service.context import Buffer, ServiceContext
 
-_PULLS_PER_HOP_MAX: Final = 4  # bounds the responses that a source holds in memory for a slow member
+# Bounds the responses that a source holds in memory for a slow member. Pulls cannot be cancelled, so it also leaves
+# most of the member's window to direct transfers after a hop has failed.
+_PULLS_PER_HOP_MAX: Final = 4
 _PULL_S_MAX: Final = 3600.0  # for a pull that keeps making progress
 
 
@@ -40,7 +43,7 @@ class Leg:
     ordered_s: float | None = None
     has_arrived: bool = False  # in the member's memory, which is not a replica
     reported_s: float = -math.inf
-    hop_slot: asyncio.Semaphore | None = None  # held from the order until the arrival
+    hop_slot: WeightedSemaphore | None = None  # held from the order until the arrival
     # Set when the next member should stop waiting: to pull the chunk if it has arrived, or else to bypass this one.
     released: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -54,7 +57,7 @@ class Leg:
 
     def free_hop_slot(self) -> None:
         if self.hop_slot is not None:
-            self.hop_slot.release()
+            self.hop_slot.release(1)
             self.hop_slot = None
 
 
@@ -68,8 +71,10 @@ class RelaySender:
         self._peers = peers
         self._windows = windows
         self._now = asyncio.get_running_loop().time
-        # By source and member.
-        self._hop_slots = defaultdict[tuple[str, str], asyncio.Semaphore](lambda: asyncio.Semaphore(_PULLS_PER_HOP_MAX))
+        hop_waits = waits_at("relay_pulls")
+        self._hop_slots = defaultdict[tuple[str, str], WeightedSemaphore](  # by source and member
+            lambda: WeightedSemaphore(_PULLS_PER_HOP_MAX, waits=hop_waits)
+        )
         self._numbers = itertools.count()
         self._orders: dict[int, Leg] = {}  # that await their response, by number
         self.direct_bytes_max = limits.BUFFERED_BODY_BYTES_MAX  # up to this size, a hop costs more than it saves
@@ -127,7 +132,7 @@ class RelaySender:
         try:
             if leg.source is not None:
                 slots = self._hop_slots[leg.source, leg.member]
-                await slots.acquire()
+                await slots.acquire(1)
                 leg.hop_slot = slots
             async with self._windows[leg.member].hold(leg.size):
                 started = self._clock.monotonic()
