@@ -30,6 +30,7 @@ _log = logging.getLogger(__name__)
 _SILENCE_S: Final = limits.CHUNK_SILENCE_S_MAX
 _SKIP_S: Final = limits.CHUNK_PASSED_OVER_S  # how long an unresponsive or full member gets no new chunks
 _ACTIVITY_WINDOW_S: Final = 1.5  # a link stays active this long after bytes moved, to bridge a group's fsync
+_RECENT_S: Final = 10.0  # a transfer may still be under way this long after its bytes last moved
 _PATIENCE_S: Final = 1.0  # a chunk is watched for this long before its chain is changed
 _HOP_PATIENCE_S: Final = 2.0  # the first report of a pull takes two round trips
 
@@ -52,7 +53,6 @@ _SUSPENSION_GROWTH: Final = 4
 # Queues, as the time that a link needs to carry them.
 _QUEUED_S_MAX: Final = 2.0  # uploads pause above this
 _FETCH_QUEUE_S_MAX: Final = 4.0
-_TRAILING_S_MAX: Final = 10.0  # for replicas still in flight after their write succeeded
 
 
 class Links(Protocol):
@@ -363,7 +363,7 @@ class PeerTable:
         """Return the recent rate of transfers to the member; infinite if it is unknown."""
         history = self._history(member)
         rate = self._links.link_state(member).bytes_per_s
-        if rate is None and self._now() - history.relayed_s < _TRAILING_S_MAX:
+        if rate is None and self._now() - history.relayed_s < _RECENT_S:
             rate = history.relayed_bytes_per_s
         return rate or math.inf
 
@@ -560,14 +560,13 @@ class PeerTable:
         backed_up |= {member for member in members for first in backed_up if records[member].queued_behind[first]}
         return ack_all or len(members) - len(backed_up) < len(voters) // 2
 
-    def free_trailing_bytes(self, member: str) -> float:
+    def free_trailing_bytes(self, member: str) -> int:
         """Return how many more bytes may be in flight to a member for writes that have already succeeded."""
-        bytes_max = max(self._recent_bytes_per_s(member) * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES)
-        return min(bytes_max, limits.PEER_BYTES_TRAILING_MAX) - self._records()[member].trailing_bytes
+        return limits.PEER_BYTES_TRAILING_MAX - self._records()[member].trailing_bytes
 
     def may_have_trailing_transfers(self) -> bool:
         """Return True if chunks from the leader or a relay may still be under way, or waiting for this node's disk."""
-        return self._now() - self.last_activity_s(self.other_members()) < _TRAILING_S_MAX
+        return self._now() - self.last_activity_s(self.other_members()) < _RECENT_S
 
     def max_concurrent_fetches(self) -> int:
         """Return how many chunks to fetch concurrently in the background. A read queues behind all of them."""

@@ -149,9 +149,6 @@ class Scenario:
             return "every write"
         return "writes with ack=all" if self.peers.must_wait(ack_all=True) else "no write"
 
-    def trailing_chunks_max(self, member: str) -> str:
-        return f"{self.peers.free_trailing_bytes(member) / CHUNK_BYTES:.1f}"
-
     def watch(self, member: str, *, chain: str, checks: str, idle: str = "0") -> str:
         """A chunk has not reached a member of its chain after some checks. It has not moved in the last ``idle``."""
         members = chain.split(">")
