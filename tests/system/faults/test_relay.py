@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import os
 from collections.abc import AsyncIterator
@@ -14,6 +15,8 @@ import pytest
 
 from raftfs.common.limit_waits import waits_at
 from raftfs.limits import CHUNK_BYTES, LARGE_WRITES_AT_ONCE_MAX
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.service.chunk_replication.peers import PeerTable
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.polling import until
 from tests.support.slow_cluster import SlowNetworkCluster, slow_network_cluster
@@ -98,8 +101,11 @@ async def test_relay_that_delays_a_write_is_bypassed_and_not_chosen_again(tmp_pa
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("bytes_per_s", [1, MBIT], ids=["cut", "slow"])
-async def test_bad_link_between_followers_is_avoided(tmp_path: Path, bytes_per_s: int) -> None:
+@pytest.mark.parametrize(("bytes_per_s", "reason"), [(1, "no bytes arrive"), (MBIT, "MB/s")], ids=["cut", "slow"])
+async def test_bad_link_between_followers_is_avoided(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, bytes_per_s: int, reason: str
+) -> None:
+    caplog.set_level(logging.INFO, PeerTable.__module__)
     # If the other member's link seemed much faster, the leader would bypass the relay and never try the hop.
     async with measured_cluster(tmp_path, mbit=40) as cluster:
         cluster.network.limit(math.inf)
@@ -110,15 +116,23 @@ async def test_bad_link_between_followers_is_avoided(tmp_path: Path, bytes_per_s
         assert chunks_sent(cluster, relay) < 1
         assert waits_at("relay_pulls").total_s() > waited_s
         assert next_chain(cluster) == []
+        assert reason in next(message for message in caplog.messages if "exchanges no relayed chunks" in message)
 
 
 @pytest.mark.deep
 async def test_relay_with_a_stalled_disk_moves_to_the_end_and_holds_few_chunks(tmp_path: Path) -> None:
     async with measured_cluster(tmp_path) as cluster, AsyncExitStack() as writes:
-        relay, _ = next_chain(cluster)
+        cluster.nodes[cluster.leader].service.replicas.peers.silence_timeout_s = 600  # a slow disk keeps responding
+        relay, other = cluster.followers
+        cluster.network.limit(80 * MBIT, other)  # so that the rates alone keep the relay first
+        await upload(cluster, 1, ack="all")
         replicas = cluster.nodes[relay].service.replicas
         await writes.enter_async_context(replicas._groups._write_slots.hold(LARGE_WRITES_AT_ONCE_MAX))
-        await upload(cluster, 24)
+        pusher = cluster.nodes[cluster.leader].service.replicas.pusher
+        burst = [os.urandom(CHUNK_BYTES) for _ in range(20)]  # more than the relay's window
+        await asyncio.gather(
+            *(pusher.put({hash_chunk(data): data}, retry=lambda: False, timeout_s=30) for data in burst)
+        )
         assert relay not in next_chain(cluster)[:-1]
         receiver = replicas.fetcher._relay
         assert 0 < len(receiver._storing | receiver._offered) <= 16

@@ -21,6 +21,8 @@ from raftfs.server.consensus.log.membership import MemberRecord
 from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.service.chunk_replication.peers import PeerTable, PullReport, WatchedChunk
 from raftfs.server.service.chunk_replication.relay.messages import PROGRESS_PERIOD_S
+from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
+from raftfs.server.state.commands import Placement
 
 TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
 MB = 1e6
@@ -56,6 +58,13 @@ class Scenario:
     @property
     def followers(self) -> list[str]:
         return sorted(self.configuration.ids - {"leader"})
+
+    def run(self, step: str) -> str | None:
+        """Run one line of a transcript, and return the decision if it is a question."""
+        name, *words = step.split()
+        arguments = [word for word in words if "=" not in word]
+        options = dict(word.split("=") for word in words if "=" in word)
+        return getattr(self, name)(*arguments, **options)
 
     def _change_link(self, member: str, **changes: object) -> None:
         self.links[member] = self.links[member]._replace(**changes)
@@ -191,12 +200,9 @@ def replay(transcript: str) -> str:
             lines.append(line)
             continue
         step = line.partition("=>")[0].strip()
-        name, *words = step.split()
-        arguments = [word for word in words if "=" not in word]
-        options = dict(word.split("=") for word in words if "=" in word)
         logged: list[str] = []
         with log_into(logged):
-            decision = getattr(scenario, name)(*arguments, **options)
+            decision = scenario.run(step)
         lines.append(step if decision is None else f"{step:<44} => {decision}")
         lines += logged
     return "\n".join(lines) + "\n"
@@ -253,6 +259,37 @@ def test_short_dip_in_the_rate_of_a_relay_causes_no_bypass() -> None:
     scenario.rate(a="0.15")
     assert scenario.watch("a", chain="a>b", checks="4") == "keep waiting"
     assert scenario.watch("a", chain="a>b", checks="88") == "bypass a"
+
+
+def test_differences_between_very_fast_links_do_not_bring_back_a_slow_disk() -> None:
+    scenario = measured(a=900, b=300)
+    scenario.backlog(a="+12")
+    assert scenario.chain() == "b > a"
+    scenario.backlog(a="-12")
+    assert scenario.chain() == "b > a"
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        "sleep 0.1\nstored a\nsleep 1.3",
+        "sleep 4.5",
+        "sleep 2\nstored a\nfirst_replica seconds=2\nsleep 1",
+    ],
+    ids=["an fsync group waits", "nobody responds", "the fastest member is late"],
+)
+def test_load_causes_no_surplus_replicas(events: str) -> None:
+    scenario = measured(a=10, b=10, c=10, d=10)
+    quorum = WriteQuorum(Placement(1, 3, [["a", "b", "c"]] * 256, []), scenario.configuration, "leader", [bytes(32)])
+    scenario.request(*quorum.choose_targets(()))
+    for event in events.splitlines():
+        scenario.run(event)
+    assert not quorum.choose_targets(scenario.peers.skipped_by_writes())
+
+
+@pytest.mark.parametrize(("rate", "fetches"), [(0.25, 1), (2.5, 2), (100, 4)])
+def test_backfill_queues_only_a_few_seconds_ahead_of_a_read(rate: float, fetches: int) -> None:
+    assert measured(a=rate).peers.max_concurrent_fetches() == fetches
 
 
 def test_chain_avoids_a_suspended_hop() -> None:

@@ -161,6 +161,10 @@ async def test_substitute_stores_the_chunk_of_a_full_owner(five: FakeCluster) ->
     assert len(has) == 3
     assert full not in has
 
+    put_count = five.network.requests[full, "chunk.put"]
+    await five.put("/g", _chunk_not_owned_by(five, "n1", owner=full))
+    assert five.network.requests[full, "chunk.put"] == put_count, "no bandwidth is spent on another rejection"
+
 
 async def test_writes_are_accepted_while_two_members_have_free_space(five: FakeCluster) -> None:
     """A full disk continues to accept log entries until half of its reserve is used."""
