@@ -114,7 +114,8 @@ async def test_bad_link_between_followers_is_avoided(
         waited_s = waits_at("relay_pulls").total_s()
         await asyncio.gather(upload(cluster, 10, ack="all"), upload(cluster, 10, ack="all"))
         assert chunks_sent(cluster, relay) < 1
-        assert waits_at("relay_pulls").total_s() > waited_s
+        if bytes_per_s == MBIT:  # a cut hop may be suspended before a fifth chunk reaches the relay
+            assert waits_at("relay_pulls").total_s() > waited_s
         assert next_chain(cluster) == []
         assert reason in next(message for message in caplog.messages if "exchanges no relayed chunks" in message)
 
