@@ -20,6 +20,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.version_tables.locked_versions import rows_of_data
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 _RULE: Final = "read holds"
@@ -90,6 +91,9 @@ def _list_revisions(reader: Reader, address: c.ReadHold) -> dict[str, int]:
     stat = reader.run_query(stat_path, address.path, revision)
     if stat is None:
         return {}
+    if stat.revision > revision and reader.run_query(rows_of_data, address.path, revision):
+        # A locked version is also found at the revision that wrote its bytes. ``RetentionChecker`` compares those.
+        raise Pruned(f"only a locked version with later metadata remains of {address}")
     entries = [stat]
     if stat.is_directory:
         entries = reader.run_query(
