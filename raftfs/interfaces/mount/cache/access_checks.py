@@ -20,8 +20,9 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.kernel_cache import KernelCache
-from raftfs.interfaces.mount.cache.kernel_names import LOOKUP_TO_USE_S, Rejection, StaleNameGuard, has_old_access
+from raftfs.interfaces.mount.cache.kernel_names import Rejection, StaleNameGuard, has_old_access
 from raftfs.interfaces.mount.cache.validation import CacheValidator
+from raftfs.interfaces.mount.kernel.call_timing import earliest_call_start_s
 from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.kernel.thread_status import is_in_query_syscall
 
@@ -37,6 +38,12 @@ class PermittedCall(NamedTuple):
 
     def is_rechecking(self, node: Inode) -> bool:
         return self.rejection is not None and self.arrived_s <= self.rejection.rechecked.get(node.node_id, -1.0)
+
+    def has_rechecked(self, node: Inode) -> bool:
+        """Like ``is_rechecking``, but also for a slow retry, if the old permissions expired within that period."""
+        if self.rejection is None or (until_s := self.rejection.rechecked.get(node.node_id)) is None:
+            return False
+        return min(self.arrived_s, node.old_access_s) <= until_s
 
 
 def _now_s() -> float:
@@ -99,11 +106,11 @@ class AccessGuard:
             return
         await asyncio.gather(*map(self._refresh, unknown))
         for directory in unknown:
-            if has_old_access(directory, _now_s()):
+            if has_old_access(directory):
                 self._kernel.invalidate_access(directory)  # for calls that cannot be rejected, such as ``bind``
 
     def _may_be_outdated(self, directory: Inode, revision: StoreRevision) -> bool:
-        if directory.is_new or _now_s() > directory.attributes_cached_s + LOOKUP_TO_USE_S:
+        if directory.is_new or directory.attributes_cached_s < earliest_call_start_s():
             return False
         if not directory.is_access_current:
             return directory.observed.revision < max(revision, self._tree.applied_revision)
@@ -115,7 +122,7 @@ class AccessGuard:
         """Return an inode on the paths of ``reached`` whose old permissions may have let the call through."""
         for node in reached:
             for component in self._tree.with_ancestors(node):
-                if has_old_access(component, call.arrived_s) and not call.is_rechecking(component):
+                if has_old_access(component) and not call.has_rechecked(component):
                     return component
         return None
 

@@ -20,9 +20,10 @@ from raftfs import limits
 from raftfs.common.revisions import FileRevision
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
-from raftfs.interfaces.mount.cache.kernel_names import LOOKUP_TO_USE_S, note_name_lost
+from raftfs.interfaces.mount.cache.kernel_names import note_name_lost
 from raftfs.interfaces.mount.cache.validation import CacheValidator
 from raftfs.interfaces.mount.kernel import abi
+from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S
 from raftfs.interfaces.mount.kernel.name_expiry import NameExpiry
 
 _RENEWAL_INTERVAL_S: Final = limits.MOUNT_STALENESS_S_MAX / 4

@@ -25,20 +25,19 @@ from typing import Final, NamedTuple
 from raftfs.common import paths
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
+from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S, THREADS_MAX, earliest_call_start_s
 from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.kernel.thread_status import is_in_fstat_syscall
 
 _BYPASS_S: Final = 10.0
 """For this long after a name has caused ESTALE, its lookups query the store and are not cached. It may be replaced
 again during the retry, and a second ESTALE would reach the program."""
-LOOKUP_TO_USE_S: Final = 1.0
-"""The longest time from a path lookup to the request that uses it, and from ESTALE to the retry."""
 
 
 class Rejection(NamedTuple):
     """A thread's last ESTALE, and the inode that caused it. ``rechecked``: node ID -> until when the kernel has to
-    request that inode's attributes for every permission check, which this thread then gets from the store. The record
-    is needed until ``until_s``. ``looked_up``: those that it has just got from the store with a lookup."""
+    request that inode's attributes for every permission check, which this thread then gets from the store. That is
+    ``until_s`` for this call's inodes. ``looked_up``: those that it has just got from the store with a lookup."""
 
     at_s: float
     until_s: float
@@ -65,10 +64,10 @@ def note_name_lost(node: Inode, path: str | None) -> None:
     """Record that the store no longer has an inode at ``path``, which the kernel may have cached."""
     now_s = _now_s()
     was_cached_again = node.kernel_cached_s > node.name_lost_s  # otherwise the kernel has an even earlier name
-    if was_cached_again and now_s < node.kernel_cached_s + LOOKUP_TO_USE_S:
+    if was_cached_again:  # even if it has expired since: a call that used it may still be waiting for the store
         node.former_path = path
         node.name_lost_s = now_s
-        node.name_stale_s = max(now_s, node.kernel_cached_s)
+        node.name_stale_s = node.kernel_cached_s
         node.kernel_cached_s = min(now_s, node.kernel_cached_s)
 
 
@@ -76,9 +75,9 @@ def has_unexpired_stale_name(node: Inode) -> bool:
     return _now_s() < node.name_stale_s
 
 
-def has_old_access(node: Inode, arrived_s: float) -> bool:
-    """Return True if the kernel may have checked a request against permissions that the inode has lost."""
-    return arrived_s <= node.old_access_s + LOOKUP_TO_USE_S
+def has_old_access(node: Inode) -> bool:
+    """Return True if the kernel may have checked the current request against permissions that the inode has lost."""
+    return earliest_call_start_s() <= node.old_access_s
 
 
 def _path_upward(node: Inode) -> Iterator[Inode]:
@@ -90,7 +89,7 @@ def _path_upward(node: Inode) -> Iterator[Inode]:
 
 def _stale_component(node: Inode) -> Inode | None:
     """Return the inode or its nearest ancestor that the kernel may have reached through an outdated name."""
-    since_s = _now_s() - LOOKUP_TO_USE_S
+    since_s = earliest_call_start_s()
     return next((one for one in _path_upward(node) if one.name_stale_s >= since_s), None)
 
 
@@ -108,7 +107,7 @@ class StaleNameGuard:
     def __init__(self, tree: InodeTable, suspend_caching: Callable[[Inode, float], None]) -> None:
         self._tree = tree
         self._suspend_caching = suspend_caching
-        self._rejections: dict[int, Rejection] = {}  # by thread
+        self._rejections: dict[int, Rejection] = {}  # by thread, oldest first
         self._bypassed_until_s: dict[str, float] = {}  # by file name, in any directory
 
     def is_bypassed(self, name: str) -> bool:
@@ -120,7 +119,7 @@ class StaleNameGuard:
 
     def _recent_rejection(self, thread: int) -> Rejection | None:
         rejection = self._rejections.get(thread)
-        if rejection is None or _now_s() > rejection.at_s + LOOKUP_TO_USE_S:
+        if rejection is None or rejection.at_s < earliest_call_start_s():
             return None
         return rejection
 
@@ -137,7 +136,7 @@ class StaleNameGuard:
     def _recheck(self, node: Inode, rejection: Rejection) -> None:
         rejection.rechecked[node.node_id] = rejection.until_s
         # The mounted directory has to stay cached for `umount`, and rarely changes its mode.
-        if node is not self._tree.root or has_old_access(node, _now_s()):
+        if node is not self._tree.root or has_old_access(node):
             self._suspend_caching(node, rejection.until_s)
 
     def note_call_complete(self, thread: int) -> None:
@@ -172,7 +171,7 @@ class StaleNameGuard:
         self.note_call_complete(thread)
         was_looked_up_again = rejection is not None and node.looked_up_s >= rejection.at_s
         cached_until_s = max(node.kernel_cached_s, node.name_stale_s)
-        may_be_cached = now_s < cached_until_s + LOOKUP_TO_USE_S and not was_looked_up_again
+        may_be_cached = earliest_call_start_s() < cached_until_s and not was_looked_up_again
         started_s = now_s if may_be_cached or now_s >= node.looked_up_s + LOOKUP_TO_USE_S else node.looked_up_s
         return OpenSyscallInfo(thread, started_s, may_be_cached, rejection)
 
@@ -198,8 +197,10 @@ class StaleNameGuard:
         """Record that a thread gets ESTALE for a call on the inodes ``reached``. Its retry does not look up the working
         directory or a descriptor again, so for ``for_s``, all permissions on their paths must be checked anew."""
         now_s = _now_s()
-        self._rejections = {one: last for one, last in self._rejections.items() if now_s <= last.until_s}
-        earlier = self._rejections[thread].rechecked if thread in self._rejections else {}  # thread 0 is many threads
+        last = self._rejections.pop(thread, None)
+        earlier = {} if last is None else last.rechecked  # thread 0 is many threads
+        if len(self._rejections) >= THREADS_MAX:  # not by age, because a retry may wait for the store for any time
+            del self._rejections[next(iter(self._rejections))]
         rechecked = {node_id: until_s for node_id, until_s in earlier.items() if until_s > now_s}
         rejection = self._rejections[thread] = Rejection(now_s, now_s + for_s, cause.node_id, rechecked, set())
         for node in reached:

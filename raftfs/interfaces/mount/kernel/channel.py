@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.abi import FuseRequest, Opcode
+from raftfs.interfaces.mount.kernel.call_timing import CallTimer
 from raftfs.interfaces.mount.kernel.thread_status import is_dying
 
 log = logging.getLogger(__name__)
@@ -42,6 +43,8 @@ _CANCELLABLE_OPCODES: Final = frozenset(
 """Requests that are cancelled when the calling program is killed. All others run to completion."""
 _LOCK_OPCODES: Final = frozenset({Opcode.SETLK, Opcode.SETLKW})
 """Also cancelled, but these finish only once the lock's outcome is known. The killed program does not wait for that."""
+_PATH_WALK_OPCODES: Final = frozenset({Opcode.LOOKUP, Opcode.GETATTR, Opcode.READLINK, Opcode.GETXATTR})
+"""Requests that the kernel may send between the start of a call and the request that carries it out."""
 _NO_REPLY_OPCODES: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT})
 _SUPPORTED_FEATURES: Final = (
     abi.InitFlag.ASYNC_READ
@@ -79,6 +82,7 @@ class FuseChannel:
         # Requests whose handler is waiting, by ``unique``. ``pid`` is 0 once a killed caller has received its reply.
         self._running: dict[int, tuple[FuseRequest, asyncio.Task[None]]] = {}
         self._is_closed = False
+        self._call_timer = CallTimer()
         self._loop = asyncio.get_running_loop()
         self._kill_check_task = self._loop.create_task(self._unblock_killed_callers(), name="mount-signals")
         # Writing a notification can block until the kernel has replies to some requests, so it needs a thread.
@@ -129,6 +133,8 @@ class FuseChannel:
         if handler is None:
             self._send_errno(request, errno.ENOSYS)
             return
+        arrived_s = self._loop.time()
+        self._call_timer.begin_request(request.pid, arrived_s)
         try:
             reply = handler(request)
         except Exception as error:
@@ -137,7 +143,7 @@ class FuseChannel:
         if isinstance(reply, (bytes, memoryview)):
             self._send_reply(request, reply)
         else:
-            task = self._loop.create_task(self._reply_when_done(request, reply))
+            task = self._loop.create_task(self._reply_when_done(request, reply, arrived_s))
             self._running[request.unique] = request, task
 
     def _interrupt(self, unique: int) -> None:
@@ -150,7 +156,7 @@ class FuseChannel:
         """Reply to killed programs, which cannot exit until they get a reply. Their writes still run to completion."""
         already_running: set[int] = set()
         while True:
-            await asyncio.sleep(_KILL_CHECK_INTERVAL_S)
+            await self._call_timer.sleep_and_detect_stall(_KILL_CHECK_INTERVAL_S)
             for unique in already_running & self._running.keys():
                 request, task = self._running[unique]
                 if request.pid and is_dying(request.pid):
@@ -161,7 +167,7 @@ class FuseChannel:
                         task.cancel()
             already_running = set(self._running)
 
-    async def _reply_when_done(self, request: FuseRequest, reply: Coroutine[Any, Any, Reply]) -> None:
+    async def _reply_when_done(self, request: FuseRequest, reply: Coroutine[Any, Any, Reply], arrived_s: float) -> None:
         try:
             self._send_reply(request, await reply)
         except asyncio.CancelledError:
@@ -170,6 +176,8 @@ class FuseChannel:
             self._send_exception(request, error)
         finally:
             self._running.pop(request.unique, None)
+            if request.opcode in _PATH_WALK_OPCODES:
+                self._call_timer.note_wait(request.pid, arrived_s, self._loop.time())
 
     def _handle_init(self, request: FuseRequest) -> None:
         major, minor, readahead, _ = abi.INIT.unpack_from(request.body)

@@ -23,6 +23,7 @@ import pytest
 from raftfs import Client, limits
 from raftfs.common.disk.file_attributes import SYMLINK_TYPE, mode_text, parse_mode
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE
+from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S
 from tests.interfaces.mount.cache.watch_proxy import WatchProxy
 from tests.interfaces.mount.conftest import SharedDirectory, wait_until_mounted
 from tests.interfaces.mount.system_calls import ADA, BOB, as_user, libc
@@ -222,6 +223,28 @@ def test_directory_became_read_only(place: SharedDirectory, mount: LaggingMount,
     with cached(place, mount):
         place.fs.set_metadata(f"{place.path}/{FOLDER}", access(stat.S_IFDIR | (0o1777 if call == "sticky" else 0o755)))
         assert_only_ada_may(calls[call], uid)
+
+
+@pytest.mark.sample(1)
+@pytest.mark.usefixtures("tree")
+@pytest.mark.parametrize("uid", [BOB, ADA])
+@pytest.mark.parametrize("call", ["read", "truncate", "create"])
+def test_delayed_call_obeys_a_private_directory(
+    place: SharedDirectory, mount: LaggingMount, call: str, uid: int
+) -> None:
+    """The kernel permits the call, which then waits until long after the cached mode has expired."""
+
+    def call_as_user() -> None:
+        libc.setfsuid(uid)  # for this thread only
+        DIRECTORY_CALLS[call]()
+
+    with ThreadPoolExecutor(1) as pool:
+        with cached(place, mount), mount.proxy.holding_everything():
+            place.fs.set_metadata(f"{place.path}/outer", access(stat.S_IFDIR | 0o700))
+            result = pool.submit(call_as_user)
+            time.sleep(limits.MOUNT_STALENESS_S_MAX + LOOKUP_TO_USE_S + 0.2)
+        error = result.exception()
+    assert error is None if uid == ADA else isinstance(error, PermissionError)
 
 
 @pytest.mark.usefixtures("tree")

@@ -18,6 +18,7 @@ import pytest
 
 from raftfs import Client, limits
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE
+from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S
 from tests.interfaces.mount.cache.watch_proxy import WatchProxy
 from tests.interfaces.mount.conftest import DEAD_MOUNT_ERRNOS, SharedDirectory, wait_until_mounted
 from tests.support.clusters import wait_until
@@ -217,15 +218,38 @@ def test_change_by_name_reaches_the_current_file(
     place: SharedDirectory, file: Path, change: Callable[[Client, str], None], call: str
 ) -> None:
     change(place.fs, place.path)
+    change_by_name(place, file, call, has_old_file=change is not recreate_folder)
+
+
+def change_by_name(place: SharedDirectory, file: Path, call: str, *, has_old_file: bool = True) -> None:
+    """Make a call on the path, and check that it has affected only the file that is there now."""
     if call == "truncate":
         os.truncate(file, 1)
     elif call == "unlink":
         file.unlink()
-    else:
+    elif call == "rename":
         file.rename(file.parent.parent / "target")
+    else:
+        file.write_bytes(b"own")
     contents = {place.fs.read(one.path) for one in place.fs.list(place.path, recursive=True) if one.type == "file"}
-    assert contents - {b"old"} == {"truncate": {b"n"}, "unlink": set(), "rename": {b"newer"}}[call]
-    assert (b"old" in contents) == (change is not recreate_folder)
+    assert contents - {b"old"} == {"truncate": {b"n"}, "unlink": set(), "rename": {b"newer"}, "write": {b"own"}}[call]
+    assert (b"old" in contents) == has_old_file
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("delay", ["store", "mount"])
+@pytest.mark.parametrize("call", ["truncate", "unlink", "rename", "write"])
+def test_delayed_change_by_name_reaches_the_current_file(
+    place: SharedDirectory, mount: ProxiedMount, file: Path, call: str, delay: str
+) -> None:
+    """The call uses the cached directory, and then waits until long after that has expired, as in an election."""
+    with ThreadPoolExecutor(1) as pool:
+        file.stat()
+        with mount.proxy.holding_everything() if delay == "store" else frozen(mount.process.pid):
+            replace_folder(place.fs, place.path)
+            result = pool.submit(change_by_name, place, file, call)
+            time.sleep(limits.MOUNT_STALENESS_S_MAX + LOOKUP_TO_USE_S + 0.2)
+        result.result()
 
 
 def test_repeated_listing_has_every_new_name(place: SharedDirectory, file: Path) -> None:
