@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.chunks.placement import FULL_REPLICATION, load_placement
 from raftfs.server.state.commands import (
     Placement,
@@ -19,6 +19,7 @@ from raftfs.server.state.storage.packs import (
     StateConnection,
 )
 from raftfs.server.state.tables.revision_spans import effective_read_revision
+from raftfs.server.state.version_tables.read_holds import find_revision_shown_to_hold
 
 
 class ReadConnection(StateConnection):
@@ -58,8 +59,14 @@ class ReadConnection(StateConnection):
             raise InvalidRequest(f"revision {revision} does not exist: this node has revisions 0 to {newest}")
         if revision == newest:
             return None
-        require_revision_not_pruned(self, revision)
-        shown = effective_read_revision(self, revision)
+        try:
+            require_revision_not_pruned(self, revision)
+            shown = effective_read_revision(self, revision)
+        except Pruned:
+            held = find_revision_shown_to_hold(self, revision)
+            if held is None:
+                raise
+            shown = held
         return None if shown == newest else shown
 
     def data_format(self) -> int:

@@ -46,6 +46,15 @@ def load_read_holds(db: sqlite3.Connection) -> set[ReadHold]:
     return holds
 
 
+def find_revision_shown_to_hold(db: sqlite3.Connection, revision: int) -> int | None:
+    """Return the revision of the tree that a directory's hold at ``revision`` keeps, or None without such a hold. It is
+    a later one if ``revision`` lies within a command, which pruning has forgotten."""
+    root = snapshot_name_of(ReadHold(paths.ROOT, revision))
+    query = "SELECT revision FROM snapshot WHERE name >= ? AND name < ? LIMIT 1"
+    row = db.execute(query, (root, f"{root}0")).fetchone()  # "0" follows "/"
+    return None if row is None else int(row[0])
+
+
 def find_held_version(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:
     if not supports_holds_of_paths(db):
         return None

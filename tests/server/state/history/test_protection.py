@@ -262,3 +262,18 @@ def test_reinstated_locked_version_does_not_stand_in_for_its_pruned_successor(sc
     assert driver.read(FILE, reinstated) == b"old"
     with pytest.raises(Pruned):
         driver.read(FILE, scene.until)
+
+
+def test_directory_stays_readable_at_a_held_revision_within_a_transaction(scene):
+    driver = scene.driver
+    both = must(driver, c.Transaction([], [write("/logs/d/a", b"a"), write("/logs/d/b", b"b")]))
+    hold = c.ReadHold("/logs/d", both.operations[0].revision)
+    assert hold.revision < both.revision
+    listed = driver.list_paths("/logs/d", revision=hold.revision)
+    must(driver, c.SetReadHolds(added=[hold]), c.Remove("/logs/d", recursive=True), write("/web/page", b"new"))
+    scene.delete(Deletion.AGE)
+    assert driver.list_paths("/logs/d", revision=hold.revision) == listed
+    assert driver.read("/logs/d/b", hold.revision) == b"b"
+    must(driver, c.SetReadHolds(released=[hold]))
+    with pytest.raises(Pruned):
+        driver.list_paths("/logs/d", revision=hold.revision)
