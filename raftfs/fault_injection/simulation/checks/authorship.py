@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterator
 
 from raftfs import limits
@@ -15,6 +16,8 @@ from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.reads.history import list_key_history
 from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.authorship import load_authors
+from raftfs.server.state.version_tables.kept_versions import supports_kept_versions
+from raftfs.server.state.version_tables.withheld_versions import select_withheld_rows
 
 _RULE = "authorship"
 _LIFECYCLE = c.Author("system", "lifecycle")
@@ -27,6 +30,7 @@ class AuthorshipChecker:
         self._authors: dict[int, c.Author | None] = {}  # by revision
         self._revision = 0
         self._rules: dict[str, list[tuple[LifecycleRule, c.Author]]] = {}  # by path, with their possible authors
+        self._withheld_ends: set[int] = set()  # pruning does not see these references; see docs/design/authorship.md
 
     def observe(self, reader: Reader, envelope: c.Envelope, result: c.Result) -> None:
         command = envelope.command
@@ -35,6 +39,7 @@ class AuthorshipChecker:
                 self._observe_rules(reader, command, _expected_author(reader, envelope))
             elif isinstance(command, c.ImportLifecycle):
                 self._rules[command.path] = [(one, command.authors.get(one.id, _LIFECYCLE)) for one in command.rules]
+        self._withheld_ends.update(reader.run_query(_load_withheld_ends))
         if result.replayed or result.revision <= self._revision:
             return
         revisions = range(self._revision + 1, result.revision + 1)
@@ -78,7 +83,7 @@ class AuthorshipChecker:
     def check(self, reader: Reader) -> None:
         stored = reader.run_query(load_authors, self._authors)
         horizon = _load_horizon(reader)
-        listed = {*_listed_revisions(reader)}
+        listed = {*_listed_revisions(reader)} - self._withheld_ends
         for revision, expected in self._authors.items():
             found = stored.get(revision)
             if found != expected and (found is not None or revision > horizon or revision in listed):
@@ -104,6 +109,12 @@ def _load_horizon(reader: Reader) -> int:
         lambda db: db.execute("SELECT oldest, (SELECT min(since) FROM event) FROM pruning").fetchone()
     )
     return int(oldest if events is None else min(oldest, events))
+
+
+def _load_withheld_ends(db: sqlite3.Connection) -> list[int]:
+    """Return the revisions that deleted the withheld versions. A delete marker's own revision is a reference."""
+    rows = select_withheld_rows(db, "true") if supports_kept_versions(db) else []
+    return [row.kept.until for row in rows if row.kept.removed and not row.kept.is_delete_marker]
 
 
 def _listed_revisions(reader: Reader) -> Iterator[int | None]:
