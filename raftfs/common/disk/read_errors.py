@@ -143,10 +143,10 @@ def open_checked(path: Path) -> io.BufferedReader:
     return io.BufferedReader(_read_or_classify(path, 0, partial(_CheckedFile, path)))
 
 
-def read_file(path: Path) -> bytes:
+def read_file(path: Path, read_bytes: Callable[[Path], bytes] = Path.read_bytes) -> bytes:
     """Return a whole file. Raises like ``read_at``."""
     try:
-        return path.read_bytes()
+        return read_bytes(path)
     except OSError as error:
         if error.errno not in DISK_ERRNOS:
             raise
