@@ -91,6 +91,17 @@ def test_small_chunk_does_not_queue_behind_large_ones(disk: SlowDisk) -> None:
     store.sync(large.result() + small.result())
 
 
+def test_fsync_of_a_full_group_finds_its_data_written(disk: SlowDisk) -> None:
+    """Otherwise the log's fsync would wait behind all of it. Btrfs has no direct writes."""
+    store = ChunkStore(disk.path / "chunks-group")
+    chunks = random_chunks(limits.GROUP_CHUNKS_MAX, limits.CHUNK_BYTES)
+    staged = [one for digest, data in chunks.items() for one in store.write({digest: data})]
+    before = disk.counters()
+    store.sync(staged)
+    assert (disk.counters() - before).written_bytes <= QUEUED_BYTES_MAX
+    assert {store.verify(digest) for digest in chunks} == {limits.CHUNK_BYTES}
+
+
 def test_spilled_data_is_paced(disk: SlowDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TMPDIR", str(disk.path))
     data = os.urandom(TOTAL_BYTES)
@@ -169,8 +180,12 @@ def test_hung_chunk_disk_blocks_neither_the_event_loop_nor_cached_reads(tmp_path
 
 @pytest.mark.deep
 @pytest.mark.timeout(600)
-def test_saturating_uploads_cost_no_election_lease_or_upload(tmp_path: Path) -> None:
-    with run_cluster_on_slow_disks(tmp_path, **NO_ELECTIONS) as (cluster, disks), cluster.client() as fs:
+@pytest.mark.parametrize("file_system", ["ext4", "btrfs"])
+def test_saturating_uploads_cost_no_election_lease_or_upload(tmp_path: Path, file_system: str) -> None:
+    with (
+        run_cluster_on_slow_disks(tmp_path, file_system=file_system, **NO_ELECTIONS) as (cluster, disks),
+        cluster.client() as fs,
+    ):
         term = fs.admin.cluster.status().term
         for disk in disks.values():
             disk.set_model(TEN_MB_PER_S)
