@@ -99,7 +99,7 @@ async def test_member_offers_downloads_while_an_upload_is_arriving(cluster: Fake
     block_puts(cluster, "n3")
     await cluster.put("/f", os.urandom(limits.CHUNK_BYTES))
     for _ in range(3):
-        member.replicas.peers.record_relay_progress("n1", "n2", None)  # bytes are moving
+        member.replicas.peers.record_relay_progress("n1", None)  # bytes are moving
         await member.backfill.run_round()
         assert cluster.missing_chunks("n3") == 1
         assert member.cluster.serves_downloads
