@@ -11,7 +11,8 @@ NODES ?=
 PORT ?=
 DIR ?=
 
-# Parts of `make test-deep`, for example `make test-deep PARTS="power data"`; empty: all of them (scripts/deep.sh).
+# Parts of `make test-deep`, for example `make test-deep PARTS="power data"`; empty: all that have not passed for the present
+# source; `--list` lists them.
 PARTS ?=
 
 # The slice of `make test-slice`, for example `make test-slice SLICE=7`; empty: that of this commit; `--list` lists them.
@@ -103,7 +104,7 @@ test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLI
 	@$(INSTALL_CLIENTS)
 	@$(BIN)/python -m tests.rotation $(SLICE)
 
-test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
+test-deep:  ## long searches, planted faults, power cuts, machines that boot, other versions; resumes: hours, and root
 	@$(ENVIRONMENT) test clients conformance deploy tox
 	@scripts/deep.sh $(PARTS)
 

@@ -39,7 +39,9 @@ NEEDS = {
     "raftfs/server/consensus/*": "test-cluster searches nemesis planted power",
     "raftfs/server/chunks/*": "test-cluster searches nemesis power",
     "raftfs/server/state/*": "test-cluster test-clients searches interfaces exposure recovery power",
-    "raftfs/server/service/*": "test-cluster test-clients searches nemesis power aging day tests/server/service",
+    "raftfs/server/service/*": (
+        "test-cluster test-clients searches nemesis power aging day comparison tests/server/service"
+    ),
     "raftfs/server/api/*": "test-cluster test-clients api general tests/server/api tests/system/security",
     "raftfs/server/frontend/*": "test-cluster api general nemesis tests/server/frontend tests/system/faults",
     "raftfs/server/local_replica/*": "test-cluster nemesis planted tests/interfaces/s3",
@@ -76,7 +78,9 @@ NEEDS = {
     "README.md": "test-cluster manual",
     "CHANGELOG.md": "test-cluster",
     "CONTRIBUTING.md": "test-cluster",
+    "bench/releases/*": "test-cluster comparison",
     "bench/*": "test-cluster",
+    "tests/deep/*": "test-cluster",
     "tests/rotation.py": "test-cluster",
     "tests/support/stages.py": "test-cluster test-clients",
     "tests/support/*": EVERYTHING,

@@ -3,7 +3,7 @@
 # If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
 # identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
-# programs that tests/kubernetes needs. With --python, install the newest Python, for scripts/conda_smoke.sh,
+# programs that tests/kubernetes needs. With --python [VERSION], install the newest Python or that one,
 # and with --sqlite VERSION that release of SQLite, for tests/oldest_sqlite.py.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -59,7 +59,7 @@ if [ "${1:-}" = --sign-in ]; then
     exit
 fi
 if [ "${1:-}" = --python ]; then
-    conda python python pip
+    conda "python${2:-}" "python${2:+=$2}" pip
     exit
 fi
 if [ "${1:-}" = --sqlite ]; then

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from scripts.changed import ALL_PARTS, ITS_DIRECTORY, NEEDS, SUITES, nearest_directories, plan, remaining_commands, run
+from tests.deep.parts import PARTS
 from tests.support.repository import ROOT
 
 EVERYTHING = ["make test-cluster", "make test-clients", "sudo make test-deep"]
@@ -72,7 +73,7 @@ def test_table_names_only_what_exists() -> None:
     files = [path.relative_to(ROOT).as_posix() for path in ROOT.glob("[!.]*/**/*")]
     files += [path.name for path in ROOT.iterdir()]
     assert [pattern for pattern in NEEDS if not any(fnmatchcase(file, pattern) for file in files)] == []
-    parts = re.findall(r"(?m)^(\w+)\(\) \{", (ROOT / "scripts/deep.sh").read_text())
+    parts = {part.name.partition("-")[0] for part in PARTS}
     needs = {need for needs in NEEDS.values() for need in needs.split()}
     assert needs - {*SUITES, *parts, *files} == {ALL_PARTS, ITS_DIRECTORY}
 

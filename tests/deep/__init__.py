@@ -1,0 +1,5 @@
+"""``make test-deep``: runs the parts of the deep tests, and remembers which have passed (docs/design/testing.md).
+
+``parts`` is the table, ``sources`` finds the files that a result depends on, ``results`` stores it, and ``runner`` runs
+what remains.
+"""

@@ -1,0 +1,131 @@
+"""Runs parts, records their results, and reports what has passed and what remains."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.deep.parts import MINUTES_MAX, Part
+from tests.deep.results import Result, Results
+from tests.deep.sources import Sources
+
+_PARTS_AT_ONCE = 2  # most parts wait much of their time
+_POLL_S = 0.1
+_FAILURE_LINES = 30
+
+
+@dataclass(frozen=True)
+class _Run:
+    part: Part
+    process: subprocess.Popen[bytes]
+    digest: str
+    commit: str
+    started_s: float
+
+
+class Runner:
+    """For the work tree at ``root``. The results and each part's last output are in its directory ``.deep``."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._folder = root / ".deep"
+        self._folder.mkdir(exist_ok=True)
+        self._results = Results(self._folder / "results.jsonl")
+
+    def remaining(self, parts: Sequence[Part]) -> list[Part]:
+        sources = Sources(self._root)
+        results = [self._results.current(part.name, sources.digest(part)) for part in parts]
+        return [part for part, result in zip(parts, results, strict=True) if result is None or not result.passed]
+
+    def run(self, parts: Sequence[Part]) -> list[Part]:
+        """Run all parts, and return those that failed. One that is interrupted has no result."""
+        waiting = list(parts)
+        running: list[_Run] = []
+        failed = []
+        try:
+            while waiting or running:
+                if waiting and _may_start(waiting[0], running):
+                    running.append(self._start(waiting.pop(0)))
+                    continue
+                time.sleep(_POLL_S)
+                for run in [run for run in running if run.process.poll() is not None]:
+                    running.remove(run)
+                    if not self._finish(run).passed:
+                        failed.append(run.part)
+        finally:
+            for run in running:
+                os.killpg(run.process.pid, signal.SIGINT)  # on which the tests clean up
+            for run in running:
+                run.process.wait()
+        return failed
+
+    def report(self, parts: Sequence[Part]) -> None:
+        sources = Sources(self._root)
+        passed = []
+        remaining = []
+        for part in parts:
+            current = self._results.current(part.name, sources.digest(part))
+            earlier = next((result for result in self._results.of(part.name) if result.passed), None)
+            if current is not None and current.passed:
+                passed.append(f"{part.name:26}{_describe(current)}")
+            elif current is not None:
+                remaining.append(f"{part.name:26}{_describe(current)}; see {self._log(part)}")
+            elif earlier is not None:
+                remaining.append(f"{part.name:26}{_describe(earlier)}, but has changed since")
+            else:
+                remaining.append(part.name)
+        print(f"Passed for the present source: {len(passed)} of {len(parts)} parts", *passed, sep="\n  ")
+        if remaining:
+            print("Remaining:", *remaining, sep="\n  ")
+
+    def _start(self, part: Part) -> _Run:
+        digest = Sources(self._root).digest(part)
+        describe = ["git", "describe", "--always", "--dirty", "--exclude=*"]
+        commit = subprocess.check_output(describe, cwd=self._root, text=True).strip()
+        environment = os.environ | {
+            "bin": os.path.dirname(sys.executable),
+            "RAFTFS_TEST_ALL": "1",  # tests that this machine cannot run fail instead of being skipped
+        }
+        environment.pop("MAKEFLAGS", None)  # some tests run make
+        print(f"{part.name} has started; its output is in {self._log(part)}", flush=True)
+        with self._log(part).open("wb") as log:
+            process = subprocess.Popen(
+                ["bash", "-c", part.command],
+                cwd=self._root,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        return _Run(part, process, digest, commit, time.monotonic())
+
+    def _finish(self, run: _Run) -> Result:
+        minutes = round((time.monotonic() - run.started_s) / 60, 1)
+        result = Result(run.part.name, run.digest, run.commit, run.process.returncode == 0, minutes)
+        self._results.add(result)
+        if not result.passed:
+            print(*self._log(run.part).read_text(errors="replace").splitlines()[-_FAILURE_LINES:], sep="\n")
+        print(f"{run.part.name} {_describe(result)}", flush=True)
+        return result
+
+    def _log(self, part: Part) -> Path:
+        return self._folder / f"{part.name.replace('/', '-')}.log"
+
+
+def _may_start(part: Part, running: Sequence[_Run]) -> bool:
+    if part.is_alone or any(run.part.is_alone for run in running):
+        return not running
+    return len(running) < _PARTS_AT_ONCE
+
+
+def _describe(result: Result) -> str:
+    verdict = "passed" if result.passed else "FAILED"
+    excess = f" (above {MINUTES_MAX}: split it)" if result.minutes > MINUTES_MAX else ""
+    return f"{verdict} at {result.commit} in {result.minutes:g} minutes{excess}"
