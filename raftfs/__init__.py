@@ -135,7 +135,7 @@ if TYPE_CHECKING:
     from raftfs.server.node_status import NodeStatus as NodeStatus
     from raftfs.testing import LocalCluster as LocalCluster
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """

@@ -22,5 +22,5 @@ packages=(--editable ".[django]" --group smoke --group deploy)
     tests/repository/test_python_builds.py \
     tests/deploy/test_inventories.py::test_cluster_wide_playbook_rejects_the_limit_option \
     tests/common/disk/test_page_cache_reads.py \
-    tests/server/state/test_format_stability.py::test_recorded_format_9_log_reproduces_its_hash_and_rows \
+    tests/server/state/test_format_stability.py::test_recorded_format_10_log_reproduces_its_hash_and_rows \
     tests/system/tls/test_outgoing.py::test_webhook_of_a_watch

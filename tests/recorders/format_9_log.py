@@ -109,6 +109,18 @@ def record_former_files(log: Recorder) -> None:
         log.must(c.DeleteKeys([c.KeyDeletion(path, version_id=version_ids[0])]))
 
 
+def record_scenarios(log: Recorder) -> None:
+    for record in (
+        record_expendable_history,
+        record_read_window_of_rules,
+        record_directory_ownership,
+        record_lock_gaps,
+        record_former_files,
+    ):
+        record(log)
+        log.entries[-1].rows = hash_rows(log.path)
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as folder, Recorder(Path(folder) / "state.db") as log:
         rng = random.Random(9)
@@ -116,15 +128,7 @@ def main() -> None:
         format_6_log.record_phase(log, RandomFormat8Commands(log, rng), ("operations", "access"))
         log.switch(8, 9)
         format_8_log.record_earlier_scenarios(log)
-        for record in (
-            record_expendable_history,
-            record_read_window_of_rules,
-            record_directory_ownership,
-            record_lock_gaps,
-            record_former_files,
-        ):
-            record(log)
-            log.entries[-1].rows = hash_rows(log.path)
+        record_scenarios(log)
         commands = RandomFormat9Commands(log, rng)
         for focus in HOLD_PHASES:
             format_6_log.record_phase(log, commands, focus)

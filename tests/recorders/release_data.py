@@ -1,6 +1,7 @@
 """Records a node's data directory after a crash and after a shutdown, and two backups, for ``test_recorded_data.py``.
 The archive of 0.2.0 lacks what ``write_versions`` and ``create_credentials`` add, and its backups have no secrets.
 That of 0.3.0 lacks what ``create_policy_rules`` adds, and that of 0.4.0 what ``write_expendable_bucket`` adds.
+Those before 0.7.0 lack what ``end_public_access`` adds.
 
 usage: python -m tests.recorders.release_data
 """
@@ -31,6 +32,7 @@ from tests.system.upgrades.recorded_data import (
     DENIED_USER,
     FORMAT_6_CONTENTS,
     FORMAT_8_CONTENTS,
+    FORMAT_10_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -127,6 +129,19 @@ def write_expendable_bucket(fs: Client) -> None:
         fs.write(path, data)
 
 
+def end_public_access(fs: Client) -> None:
+    """Leave a flag that a move has ended, one that a restore has kept, and a file's share at a directory."""
+    for path, data in FORMAT_10_CONTENTS.items():
+        revision = fs.write(path, data, parents=True, public=True).revision
+    fs.trash.restore("/public/restored", revision=revision, replace=True)
+    fs.rename("/public/moved", "/public/away")
+    fs.rename("/public/away", "/public/moved")
+    fs.write("/public/replaced", b"shared")
+    fs.shares.create("/public/replaced", public=True)
+    fs.remove("/public/replaced")
+    fs.mkdir("/public/replaced")
+
+
 async def back_up(cluster: LocalCluster, folder: Path) -> None:
     identity = pyrage.x25519.Identity.generate()
     (folder / "identity").write_text(f"{identity}\n")
@@ -155,12 +170,14 @@ def main() -> None:
             create_credentials(cluster, fs)
             create_policy_rules(fs)
             write_expendable_bucket(fs)
+            end_public_access(fs)
             token = fs.admin.tokens.create("reader", ["reader:/files"], s3=True)
             with raftfs.connect(cluster.url, token=fs.auth.login_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", CONTENTS["/history/signed"])
             facts = {"token": token, "tree": describe_tree(fs), "configuration": describe_configuration(fs)}
             facts["format_6"] = describe_format_6(fs)
             facts["expendable_buckets"] = ["expendable"]
+            facts["has_ended_public_access"] = True
             for directory, end in (("killed", cluster.kill), ("stopped", cluster.stop)):
                 end("n1")
                 archive.add(cluster.data_dir("n1"), directory, filter=without_owner)

@@ -241,7 +241,7 @@ four versions are due from the start, and each is deleted only once its retentio
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
     released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5, 6: FORMAT_6}
-    released |= {7: FORMAT_7, 8: FORMAT_8, 9: FORMAT_9}
+    released |= {7: FORMAT_7, 8: FORMAT_8, 9: FORMAT_9, 10: FORMAT_9}
     assert released.keys() >= released_formats().keys()
     assert {version: RULES[version] for version in released} == released
 
@@ -352,3 +352,10 @@ def test_recorded_format_9_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     for _ in replay(log_path(9), tmp_path / "state.db"):
         pass
     assert final_state_hash(tmp_path / "state.db") == "112047e098698c33f4f4ec4c1cdcc986133e03d1b5f75b4e1d9c7d27538336b1"
+
+
+def test_recorded_format_10_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """Release 0.7.0 recorded this log with ``tests/recorders/format_10_log.py``."""
+    for _ in replay(log_path(10), tmp_path / "state.db"):
+        pass
+    assert final_state_hash(tmp_path / "state.db") == "41ba2dec7e076ba1b5fab76c45aec9095aa573d12aa5dbd9d4e270ae5fd97a9f"

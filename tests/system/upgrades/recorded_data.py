@@ -38,6 +38,7 @@ CONTENTS = {
 }
 FORMAT_6_CONTENTS = {"/versioned/file": b"version 3", "/versioned/public": b"public"}
 FORMAT_8_CONTENTS = {"/expendable/largest-inline": pattern("largest inline", 65_535)}
+FORMAT_10_CONTENTS = {"/public/moved/ended": b"ended", "/public/restored/kept": b"kept"}
 USER_SECRET = "the secret of the user"
 ACCOUNT_SECRET = "the secret of the account"
 DENIED_USER = "_a+b"

@@ -16,7 +16,7 @@ import pytest
 from raftfs.client import Client
 from raftfs.common.net.tokens import s3_token
 from raftfs.copying import backup
-from raftfs.errors import Forbidden, ObjectLocked
+from raftfs.errors import Forbidden, ObjectLocked, Unauthorized
 from raftfs.server.offline import fsck
 from raftfs.testing import LocalCluster
 from tests.copying.portable.conftest import ROOT_TOKEN, Clusters, clusters
@@ -29,6 +29,7 @@ from tests.system.upgrades.recorded_data import (
     DENIED_USER,
     FORMAT_6_CONTENTS,
     FORMAT_8_CONTENTS,
+    FORMAT_10_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -87,6 +88,8 @@ def expected_contents(facts: dict[str, Any]) -> dict[str, bytes]:
         contents |= FORMAT_6_CONTENTS
     if "expendable_buckets" in facts:
         contents |= FORMAT_8_CONTENTS
+    if "has_ended_public_access" in facts:
+        contents |= FORMAT_10_CONTENTS
     return contents
 
 
@@ -95,6 +98,18 @@ def check_contents(fs: Client, facts: dict[str, Any]) -> None:
     assert {path: fs.read(path) for path in contents} == contents
     for bucket in facts.get("expendable_buckets", ()):
         assert fs.buckets.show(bucket).expendable_history
+    if "has_ended_public_access" in facts:
+        check_public_access(fs)
+
+
+def check_public_access(fs: Client) -> None:
+    """The ended flag and the file's share are still stored, and must stay without effect."""
+    with Client(fs.options.endpoints[0], direct=False) as visitor:
+        assert visitor.read("/public/restored/kept") == b"kept"
+        with pytest.raises(Unauthorized):
+            visitor.read("/public/moved/ended")
+        with pytest.raises(Unauthorized):
+            visitor.stat("/public/replaced")
 
 
 def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Callable[..., Client]) -> None:

@@ -6,7 +6,7 @@ raftfs_cluster_id: files
 
 # The raftfs release to install. Build the wheel in the repository with
 # `pip wheel --use-pep517 --constraint deploy/roles/raftfs/files/constraints.txt --wheel-dir deploy/wheels .`
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.6.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
 
 # For hosts without access to a package index: a directory with the wheels of all dependencies. The same command builds
 # them; run it with the Python version of the hosts. By default, each host downloads them from its package index.

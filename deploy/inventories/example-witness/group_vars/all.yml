@@ -6,7 +6,7 @@ raftfs_cluster_id: files
 
 # The raftfs release to install. Build the wheel in the repository with
 # `pip wheel --use-pep517 --constraint deploy/roles/raftfs/files/constraints.txt --wheel-dir deploy/wheels .`
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.6.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
 
 # The mount point of a dedicated data disk or partition. Give the witness one, too: a long outage fills its disk.
 # raftfs_data_mount: /var/lib/raftfs
