@@ -42,20 +42,19 @@ def main() -> int:
     arguments = parser.parse_args()
     named = list(dict.fromkeys(part for parts in arguments.parts for part in parts))
     runner = Runner(ROOT)
-    if not arguments.list:
-        if not _prepare_machine():
-            return _CANNOT_RUN
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, signal.default_int_handler)
-        try:
-            failed = runner.run(named or runner.remaining(PARTS))
-        except KeyboardInterrupt:
-            runner.report(PARTS)
-            return _INTERRUPTED
-        if named:
-            runner.report(named)
-            return 1 if failed else 0
-    runner.report(named or PARTS)
+    if arguments.list:
+        runner.report(named or PARTS)
+        return 0
+    if not _prepare_machine():
+        return _CANNOT_RUN
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    try:
+        runner.run(named or runner.remaining(PARTS))
+    except KeyboardInterrupt:
+        return _INTERRUPTED
+    finally:
+        runner.report(named or PARTS)
     return 1 if runner.remaining(named or PARTS) else 0
 
 

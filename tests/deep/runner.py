@@ -43,11 +43,10 @@ class Runner:
         results = [self._results.current(part.name, sources.digest(part)) for part in parts]
         return [part for part, result in zip(parts, results, strict=True) if result is None or not result.passed]
 
-    def run(self, parts: Sequence[Part]) -> list[Part]:
-        """Run all parts, and return those that failed. One that is interrupted has no result."""
+    def run(self, parts: Sequence[Part]) -> None:
+        """Run all parts, even if some fail. One that is interrupted has no result."""
         waiting = list(parts)
         running: list[_Run] = []
-        failed = []
         try:
             while waiting or running:
                 if waiting and _may_start(waiting[0], running):
@@ -56,14 +55,12 @@ class Runner:
                 time.sleep(_POLL_S)
                 for run in [run for run in running if run.process.poll() is not None]:
                     running.remove(run)
-                    if not self._finish(run).passed:
-                        failed.append(run.part)
+                    self._finish(run)
         finally:
             for run in running:
                 os.killpg(run.process.pid, signal.SIGINT)  # on which the tests clean up
             for run in running:
                 run.process.wait()
-        return failed
 
     def report(self, parts: Sequence[Part]) -> None:
         sources = Sources(self._root)
@@ -106,14 +103,13 @@ class Runner:
             )
         return _Run(part, process, digest, commit, time.monotonic())
 
-    def _finish(self, run: _Run) -> Result:
+    def _finish(self, run: _Run) -> None:
         minutes = round((time.monotonic() - run.started_s) / 60, 1)
         result = Result(run.part.name, run.digest, run.commit, run.process.returncode == 0, minutes)
         self._results.add(result)
         if not result.passed:
             print(*self._log(run.part).read_text(errors="replace").splitlines()[-_FAILURE_LINES:], sep="\n")
         print(f"{run.part.name} {_describe(result)}", flush=True)
-        return result
 
     def _log(self, part: Part) -> Path:
         return self._folder / f"{part.name.replace('/', '-')}.log"

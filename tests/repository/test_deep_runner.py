@@ -91,7 +91,8 @@ def remaining(tree, parts):
     ],
 )
 def test_change_invalidates_the_parts_that_use_the_file(tree, changed, expected):
-    assert Runner(tree).run(EXAMPLES) == []
+    Runner(tree).run(EXAMPLES)
+    assert remaining(tree, EXAMPLES) == []
     with (tree / changed).open("a") as file:
         file.write("\n# changed")
     assert remaining(tree, EXAMPLES) == expected.split()
@@ -99,7 +100,7 @@ def test_change_invalidates_the_parts_that_use_the_file(tree, changed, expected)
 
 def test_deleted_file_changed_command_and_change_during_a_run_invalidate(tree):
     changing = Part("changing", "echo '# more' >> docs/index.md", reads_manual=True)
-    assert Runner(tree).run([*EXAMPLES[:2], changing]) == []
+    Runner(tree).run([*EXAMPLES[:2], changing])
     assert remaining(tree, [*EXAMPLES[:2], changing]) == ["changing"]
     (tree / "tests/cases/test_one.py").unlink()
     assert remaining(tree, [EXAMPLES[0], Part("program", "true -m tests.program --longer")]) == ["cases", "program"]
@@ -109,7 +110,8 @@ def test_failed_part_remains_even_if_it_passed_before(tree, capsys):
     parts = [Part("random", "echo the cause; [ ! -e out/unlucky ]"), Part("later", "true", is_alone=True)]
     Runner(tree).run(parts[:1])
     (tree / "out/unlucky").touch()
-    assert Runner(tree).run(parts) == parts[:1]
+    Runner(tree).run(parts)
+    assert remaining(tree, parts) == ["random"]
     assert "the cause\nrandom FAILED at " in capsys.readouterr().out
     Runner(tree).report([*parts, Part("new", "true")])
     assert [line.split()[:2] for line in capsys.readouterr().out.splitlines()] == [
@@ -133,7 +135,8 @@ def test_two_parts_share_the_machine_unless_one_needs_it_alone(tree):
         Part("alone", exclusive, is_alone=True),
         Part("after", exclusive),
     ]
-    assert Runner(tree).run(parts) == []
+    Runner(tree).run(parts)
+    assert remaining(tree, parts) == []
 
 
 def test_interrupted_run_ends_its_part_and_keeps_the_earlier_results(tree):
