@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hmac
 import logging
@@ -51,7 +52,7 @@ class Webhook:
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
             connector=KeepaliveConnector(ssl=verifying_context()),
-            timeout=aiohttp.ClientTimeout(total=_RESPONSE_S_MAX),
+            timeout=aiohttp.ClientTimeout(total=None),  # it would swallow a cancellation that coincides with it
             cookie_jar=aiohttp.DummyCookieJar(),
             proxy=self._proxy,
         )
@@ -83,7 +84,10 @@ class Webhook:
         else:
             url = await to_thread(with_netrc_credentials, url)
         try:
-            async with self._session.post(url, data=body, headers=headers, allow_redirects=False) as response:
+            async with (
+                asyncio.timeout(_RESPONSE_S_MAX),
+                self._session.post(url, data=body, headers=headers, allow_redirects=False) as response,
+            ):
                 return None if response.status // 100 == 2 else f"status {response.status}"
         except TimeoutError:
             return f"no response within {_RESPONSE_S_MAX:g} s"

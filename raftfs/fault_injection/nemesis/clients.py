@@ -77,7 +77,10 @@ class Workload:
         self._tasks.append(asyncio.create_task(self._run_open_file_writer(client_options)))
 
     async def stop(self) -> None:
-        """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed."""
+        """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed.
+
+        The clients must not use aiohttp's total timeout, which swallows a cancellation that coincides with it.
+        """
         for task in self._tasks:
             task.cancel()
         for result in await asyncio.gather(*self._tasks, return_exceptions=True):
@@ -192,11 +195,11 @@ class Workload:
         """Create a directory, retrying until it succeeds. Record an anomaly if that takes long without full disks."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
         end = time.monotonic() + self._outage_s_max
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(connect=1)) as session:
             while True:
                 url = f"{self._servers.urls[self._servers.pick_server(rng)]}/v1/dirs{path}"
                 with suppress(aiohttp.ClientError, TimeoutError):
-                    async with session.put(url, headers=headers, ssl=self._servers.tls) as response:
+                    async with asyncio.timeout(4), session.put(url, headers=headers, ssl=self._servers.tls) as response:
                         if response.status in (200, 201):
                             return
                         if response.status == 507:

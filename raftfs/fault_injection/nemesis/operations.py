@@ -122,7 +122,7 @@ class RecordingClient:
 
     def __init__(self, name: str, servers: TargetServers, results: ClientResults, rng: random.Random) -> None:
         self._name, self._servers, self._results, self._rng = name, servers, results, rng
-        timeout = aiohttp.ClientTimeout(total=ATTEMPT_S_MAX, connect=_CONNECT_S_MAX)
+        timeout = aiohttp.ClientTimeout(connect=_CONNECT_S_MAX)
         self._session = aiohttp.ClientSession(
             timeout=timeout, headers=servers.headers, middlewares=(prevent_implicit_retry,)
         )
@@ -194,9 +194,12 @@ class RecordingClient:
         data = io.BytesIO(request.body) if request.body else None
         try:
             url = self._servers.urls[server] + request.path
-            async with self._session.request(
-                request.method, url, headers=request.headers, data=data, ssl=self._servers.tls
-            ) as response:
+            async with (
+                asyncio.timeout(ATTEMPT_S_MAX),
+                self._session.request(
+                    request.method, url, headers=request.headers, data=data, ssl=self._servers.tls
+                ) as response,
+            ):
                 body = await response.read()
                 return self._classify_response(call, response, body, server)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import time
 from collections.abc import Mapping
@@ -36,7 +37,7 @@ class S3Reader:
         self._gateways = gateways
         self._results = results
         self._rng = rng
-        self._session = aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=ATTEMPT_S_MAX, connect=1))
+        self._session = aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(connect=1))
 
     async def close(self) -> None:
         await self._session.close()
@@ -51,7 +52,10 @@ class S3Reader:
             headers["connection"] = "close"
         begin = time.monotonic()
         try:
-            async with self._session.request(method, url + target, headers=headers) as response:
+            async with (
+                asyncio.timeout(ATTEMPT_S_MAX),
+                self._session.request(method, url + target, headers=headers) as response,
+            ):
                 result = _parse_response(path, response, await response.read())
         except (aiohttp.ClientError, TimeoutError, OSError):
             result = None

@@ -190,7 +190,8 @@ class Kubernetes:
                 self._url.with_path(path).with_query(query),
                 data=None if body is None else json.dumps(body).encode(),
                 headers={"Authorization": Secret(f"Bearer {token}"), "Content-Type": content_type},
-                timeout=aiohttp.ClientTimeout(total=timeout_s, connect=limits.KUBERNETES_REQUEST_S),
+                # No total timeout, which would swallow a cancellation that coincides with it.
+                timeout=aiohttp.ClientTimeout(sock_read=timeout_s, connect=limits.KUBERNETES_REQUEST_S),
                 allow_redirects=False,
             ) as response:
                 if response.status >= 300:
