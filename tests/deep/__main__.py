@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import signal
 import subprocess
 import sys
 
@@ -47,8 +46,6 @@ def main() -> int:
         return 0
     if not _prepare_machine():
         return _CANNOT_RUN
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
     try:
         runner.run(named or runner.remaining(PARTS))
     except KeyboardInterrupt:

@@ -7,7 +7,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from tests.deep.sources import Sources
 _PARTS_AT_ONCE = 2  # most parts wait much of their time
 _POLL_S = 0.1
 _FAILURE_LINES = 30
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @dataclass(frozen=True)
@@ -44,18 +46,24 @@ class Runner:
         return [part for part, result in zip(parts, results, strict=True) if result is None or not result.passed]
 
     def run(self, parts: Sequence[Part]) -> None:
-        """Run all parts, even if some fail. One that is interrupted has no result."""
+        """Run all parts, even if some fail. One that is interrupted has no result.
+
+        Raises ``KeyboardInterrupt`` on a signal to stop, once the running parts have ended.
+        """
         waiting = list(parts)
         running: list[_Run] = []
         try:
-            while waiting or running:
-                if waiting and _may_start(waiting[0], running):
-                    running.append(self._start(waiting.pop(0)))
-                    continue
-                time.sleep(_POLL_S)
-                for run in [run for run in running if run.process.poll() is not None]:
-                    running.remove(run)
-                    self._finish(run)
+            with _stop_signals() as received:
+                while waiting or running:
+                    if received:
+                        raise KeyboardInterrupt
+                    if waiting and _may_start(waiting[0], running):
+                        running.append(self._start(waiting.pop(0)))
+                        continue
+                    time.sleep(_POLL_S)
+                    for run in [run for run in running if run.process.poll() is not None]:
+                        running.remove(run)
+                        self._finish(run)
         finally:
             for run in running:
                 os.killpg(run.process.pid, signal.SIGINT)  # on which the tests clean up
@@ -113,6 +121,18 @@ class Runner:
 
     def _log(self, part: Part) -> Path:
         return self._folder / f"{part.name.replace('/', '-')}.log"
+
+
+@contextmanager
+def _stop_signals() -> Iterator[list[int]]:
+    """Collect the signals to stop. A handler that raises could do so while a part starts, and leave it running."""
+    received: list[int] = []
+    handlers = {number: signal.signal(number, lambda number, _: received.append(number)) for number in _STOP_SIGNALS}
+    try:
+        yield received
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
 
 def _may_start(part: Part, running: Sequence[_Run]) -> bool:
