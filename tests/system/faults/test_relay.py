@@ -124,9 +124,9 @@ async def test_bad_link_between_followers_is_avoided(
 async def test_relay_with_a_stalled_disk_moves_to_the_end_and_holds_few_chunks(tmp_path: Path) -> None:
     async with measured_cluster(tmp_path) as cluster, AsyncExitStack() as writes:
         cluster.nodes[cluster.leader].service.replicas.peers.silence_timeout_s = 600  # a slow disk keeps responding
-        relay, other = cluster.followers
-        cluster.network.limit(80 * MBIT, other)  # so that the rates alone keep the relay first
+        cluster.network.limit(80 * MBIT, cluster.followers[1])  # so that the rates alone keep the relay first
         await upload(cluster, 1, ack="all")
+        relay, _ = next_chain(cluster)  # on a busy machine, even the unlimited link can be slower than that
         replicas = cluster.nodes[relay].service.replicas
         await writes.enter_async_context(replicas._groups._write_slots.hold(LARGE_WRITES_AT_ONCE_MAX))
         pusher = cluster.nodes[cluster.leader].service.replicas.pusher
