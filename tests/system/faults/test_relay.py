@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import os
 from collections.abc import AsyncIterator
@@ -16,7 +15,6 @@ import pytest
 from raftfs.common.limit_waits import waits_at
 from raftfs.limits import CHUNK_BYTES, LARGE_WRITES_AT_ONCE_MAX
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.chunk_replication.peers import PeerTable
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.polling import until
 from tests.support.slow_cluster import SlowNetworkCluster, slow_network_cluster
@@ -105,7 +103,6 @@ async def test_relay_that_delays_a_write_is_bypassed_and_not_chosen_again(tmp_pa
 async def test_bad_link_between_followers_is_avoided(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, bytes_per_s: int, reason: str
 ) -> None:
-    caplog.set_level(logging.INFO, PeerTable.__module__)
     # If the other member's link seemed much faster, the leader would bypass the relay and never try the hop.
     async with measured_cluster(tmp_path, mbit=40) as cluster:
         cluster.network.limit(math.inf)
