@@ -39,6 +39,12 @@ def corrupt_state(disk: Disk, data_dir: Path) -> str:
     return disk.describe(database, 4096 * 3, f"{database}: page 4, at offset 12288, is corrupt")
 
 
+def corrupt_state_beyond_correction(disk: Disk, data_dir: Path) -> str:
+    """If the log is truncated, fsck corrects a single flipped bit instead of discarding the state."""
+    disk.flip_bit(data_dir / "state.db", 4096 * 3 + 60)
+    return corrupt_state(disk, data_dir)
+
+
 def corrupt_checksums(disk: Disk, data_dir: Path) -> str:
     checksums = data_dir / "state.db-sums"
     disk.flip_bit(checksums, 10)
@@ -143,8 +149,9 @@ def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated(disk: D
         with Writers(ledger, cluster.url, seed=next_seed(), clients=4, large=False):
             logs = [cluster.data_dir(node) / "journal" for node in cluster.nodes]
             wait_until("the logs to be cut", lambda: all(oldest_segment(log) > 3 for log in logs))
-        broken = write_and_corrupt_follower(cluster, disk, ledger, corrupt_state)
+        broken = write_and_corrupt_follower(cluster, disk, ledger, corrupt_state_beyond_correction)
         assert fsck(cluster.data_dir(broken), "--repair")[0] == 0
+        assert (cluster.data_dir(broken) / "rejoin.json").exists()
         cluster.start(broken)
         wait_until("it to be whole", lambda: not (cluster.data_dir(broken) / "rejoin.json").exists())
         assert "installing the snapshot" in cluster.log_tail(broken, 400)
