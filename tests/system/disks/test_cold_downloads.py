@@ -137,8 +137,9 @@ def test_saturating_downloads_cost_no_election_or_lease(tmp_path: Path, sources:
     ):
 
         def download(node: str, path: str) -> bool:
-            with cluster.client(cluster.node_urls[node]) as direct:
-                return direct.read(path) == files[path]
+            # Without this option, a download that stalls resumes at another member, and spares this one's disk.
+            with cluster.client(cluster.node_urls[node], direct=False) as client:
+                return client.read(path) == files[path]
 
         for path, data in files.items():
             fs.write(path, data)
