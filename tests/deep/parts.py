@@ -46,13 +46,15 @@ OWN_PARTS = {
 }
 SEARCHES = {
     "searches-state": ("tests/server/state",),
+    "searches-dashboard": ("tests/server/dashboard",),
     "searches-server": ("tests/server", "tests/common"),
     "searches-simulation": ("tests/system/simulation",),
     "searches-mount": ("tests/interfaces/mount",),
     "searches-clients": ("tests/cli", "tests/client", "tests/fsspec", "tests/interfaces"),
     "searches-copying": ("tests/copying",),
     "searches-faults": ("tests/system/faults", "tests/system/networks"),
-    "searches-disks": ("tests/system/corruption", "tests/system/disks"),
+    "searches-corruption": ("tests/system/corruption",),
+    "searches-disks": ("tests/system/disks",),
     "searches-other": ("tests",),
 }
 """A deep case belongs to the part of these two tables that has the longest prefix of its path."""
