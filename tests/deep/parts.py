@@ -36,7 +36,7 @@ OWN_PARTS = {
     "recovery": ("tests/system/recovery",),
     "power": ("tests/system/powercut",),
     "interfaces-planted": ("tests/system/interfaces",),
-    "exposure": ("tests/system/exposure",),
+    "exposure-planted": ("tests/system/exposure",),
     "aging-planted": ("tests/system/aging",),
     "day-disks": ("tests/system/ordinary_day",),
     "alerts": ("tests/system/alerts",),
@@ -158,7 +158,9 @@ PARTS = (
     Part("interfaces-2", f"{PYTHON} tests.system.interfaces --minutes 30"),  # with other random seeds
     Part("interfaces-shortage", f"{PYTHON} tests.system.interfaces --minutes 15 --shortage"),
     Part("interfaces-planted", _deep_cases("interfaces-planted")),
-    Part("exposure", f"{PYTHON} tests.system.exposure --episodes 200 && {_deep_cases('exposure')}"),
+    Part("exposure-1", f"{PYTHON} tests.system.exposure --episodes 100"),
+    Part("exposure-2", f"{PYTHON} tests.system.exposure --episodes 100"),  # with other random seeds
+    Part("exposure-planted", _deep_cases("exposure-planted")),
     Part("aging-planted", _deep_cases("aging-planted")),
     Part("alerts", _deep_cases("alerts")),
     Part(
