@@ -47,6 +47,7 @@ def test_doctor_checks_the_cluster(raftfs: Run) -> None:
         ("mount files", "FUSE mounts require Linux"),
         ("lease run name true", "`raftfs lease run` requires Linux"),
         ("dev up", "`raftfs dev` requires Linux or macOS"),
+        ("node run --config node.toml", "`raftfs node` requires Linux or macOS"),
         ("frontend run --listen 127.0.0.1:1 --node http://127.0.0.1:2", "`raftfs frontend` requires Linux or macOS"),
         ("s3 run", "`raftfs s3` requires Linux or macOS"),
         ("webdav run", "`raftfs webdav` requires Linux or macOS"),

@@ -105,7 +105,9 @@ def _read_or_classify(path: Path, offset: int, read: Callable[[], T]) -> T:
         raise UnreadableData.at_offset(path, offset, error) from error
 
 
-def read_at(path: Path, fd: int, size: int, offset: int, pread: Callable[[int, int, int], bytes] = os.pread) -> bytes:
+def read_at(
+    path: Path, fd: int, size: int, offset: int, pread: Callable[[int, int, int], bytes] = portability.read_at
+) -> bytes:
     """Like ``os.pread`` for the open file ``path``, but return fewer than ``size`` bytes only at its end. The kernel
     also stops before an unreadable block, without an error. Raises UnreadableData, DiskFailed or another OSError."""
     try:
