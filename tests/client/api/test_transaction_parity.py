@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import io
 import operator
+import os
 import pickle
 from concurrent.futures import ThreadPoolExecutor
 
@@ -23,6 +24,7 @@ ONLY_FOR_SINGLE_CALLS = {
     *("consistency", "max_staleness", "revision", "at"),  # it has one revision
     *("ack", "checksum", "progress", "in_place"),  # options of a request, not of an operation
 }
+NAMES = {"io": io, "os": os, "THIS": __file__}
 FAILING_CALLS = {
     "read": ["'AT/none'", "'AT/d'", "'AT/f/x'", "'AT/f', start=9"],
     "read_text": ["'AT/none'"],
@@ -43,7 +45,7 @@ FAILING_CALLS = {
         "THIS, 'AT/f', if_absent=True",
         "io.BytesIO(), 'AT/f', if_absent=True",
         "'/no/file', 'AT/f'",
-        "'/', 'AT/f'",
+        "os.sep, 'AT/f'",
     ],
     "append": ["'AT/f', b'x', offset=1", "'AT/d', b'x'", "'AT/no/f', b'x'", "'AT/f', b'x', if_match=1"],
     "compose": ["'AT/f', [b''], if_absent=True", "'AT/new', ['AT/none']", "'AT/new', ['AT/d']", "'AT/no/f', [b'']"],
@@ -109,7 +111,7 @@ def test_method_has_the_arguments_and_errors_of_the_client(blocking: Client, at:
         raised = []
         for call in (single, in_function, in_block if hasattr(Transaction, name) else in_function):
             with pytest.raises((errors.RaftfsError, OSError)) as caught:
-                eval(f"call({arguments.replace('AT/', at + '/')})", {"call": call, "io": io, "THIS": __file__})
+                eval(f"call({arguments.replace('AT/', at + '/')})", {**NAMES, "call": call})
             raised.append(caught.value)
         expected, *others = raised
         for error in others:
