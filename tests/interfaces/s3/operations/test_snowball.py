@@ -100,7 +100,8 @@ def test_invalid_archive_stores_nothing(s3: Any, bucket: str) -> None:
 
 
 @pytest.mark.deep
-def test_archive_is_limited_after_decompression(s3: Any, bucket: str) -> None:
+def test_archive_is_limited_after_decompression(endpoint: Endpoint, bucket: str) -> None:
+    s3 = endpoint.client(read_timeout=None)  # the gateway writes a GiB before it responds, at the machine's pace
     many = archive(*(member(str(number)) for number in range(limits.S3_ARCHIVE_MEMBERS_MAX + 1)))
     bomb = gzip.compress(bytes(1 << 20)) * ((limits.S3_ARCHIVE_BYTES_MAX >> 20) + 1)
     for body in (gzip.compress(many), bomb):
