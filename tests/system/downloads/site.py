@@ -22,13 +22,14 @@ from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS, SMALL_RESERVE_BYTES, wait_until
-from tests.support.releases import PREVIOUS
 
 MIB = 1024 * 1024
 NODES = ("n1", "n2", "n3")
 GATEWAYS = ("s3", "webdav")
 _PORT_KINDS = ("node", "peer", "frontend", *GATEWAYS)
 _WAIT_S = 90.0
+OLDEST_FORMAT = 8
+"""That of release 0.5, which one test runs as a member."""
 
 
 class Site:
@@ -53,7 +54,7 @@ class Site:
             self.start_node(node, n2_program if node == "n2" else ())
         for node in NODES:
             self.wait_ready("node", node)
-        wait_until("a format with S3 keys and versions", lambda: self.fs.admin.cluster.status().format >= PREVIOUS)
+        wait_until("S3 keys and versions", lambda: self.fs.admin.cluster.status().format >= OLDEST_FORMAT)
         self.fs.admin.cluster.transfer("n1")
         self._secret = self.fs.admin.tokens.create("everything", ["admin:/"], s3=True)
         self.fs.mkdir("/bucket")
@@ -212,4 +213,4 @@ class Site:
         """Assert how many MiB each node sends during the block."""
         with self.counting() as sent:
             yield
-        assert {node: size // MIB for node, size in sent.items() if size >= MIB} == mib
+        assert {node: size // MIB for node, size in sent.items() if size >= MIB} == mib, sent

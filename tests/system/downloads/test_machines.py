@@ -18,7 +18,7 @@ from raftfs.fault_injection.nemesis.machine import RunIdReservation, check_prere
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.support.clusters import wait_until
 from tests.support.releases import extract_release
-from tests.system.downloads.site import GATEWAYS, MIB, NODES, Site
+from tests.system.downloads.site import GATEWAYS, MIB, NODES, OLDEST_FORMAT, Site
 
 pytestmark = pytest.mark.deep
 INNER_RANGE = f"bytes=1-{2 * MIB}"
@@ -166,7 +166,7 @@ def test_member_is_killed_halfway_and_returns_without_chunks(site: Site) -> None
 
 def test_member_of_release_0_5_is_left_alone(tmp_path: Path, network: NamespaceNetwork) -> None:
     with closing(Site(tmp_path, network)) as mixed:
-        mixed.start(n2_program=extract_release(8, tmp_path / "old").program)
+        mixed.start(n2_program=extract_release(OLDEST_FORMAT, tmp_path / "old").program)
         for kind in GATEWAYS:
             mixed.start_gateway(kind, "n2")
         mixed.start_gateway("s3", "n3")
