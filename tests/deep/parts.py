@@ -43,6 +43,7 @@ OWN_PARTS = {
     "syncs-faults": ("tests/system/client_faults",),
     "packages": ("tests/deploy",),
     "data": ("tests/system/ecosystem",),
+    "downloads": ("tests/system/downloads",),
 }
 SEARCHES = {
     "searches-state": ("tests/server/state",),
@@ -55,6 +56,8 @@ SEARCHES = {
     "searches-faults": ("tests/system/faults", "tests/system/networks"),
     "searches-corruption": ("tests/system/corruption",),
     "searches-disks": ("tests/system/disks",),
+    "searches-upgrades": ("tests/system/upgrades",),
+    "searches-operations": ("tests/system/operations",),
     "searches-other": ("tests",),
 }
 """A deep case belongs to the part of these two tables that has the longest prefix of its path."""
@@ -176,6 +179,7 @@ PARTS = (
     _tox("versions-builds", "sqlite,conda"),
     *map(_python, ("3.12", "3.13", "3.14", "3.15")),
     Part("comparison", f"{PYTHON} bench release", is_alone=True),
+    Part("downloads", _deep_cases("downloads"), is_alone=True),  # a download leaves a member that is slow to start it
     Part("nemesis", " && ".join(f"{NEMESIS} {options}" for options in _NEMESIS_RUNS), is_alone=True),
     Part("planted", _deep_cases("planted"), is_alone=True),
     Part("sites-nemesis", f"{PYTHON} tests.copying.replication.nemesis", is_alone=True),
