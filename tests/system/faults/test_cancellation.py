@@ -505,7 +505,7 @@ def client_operations() -> dict[str, Callable[[AsyncClient], Callable[..., Any]]
     }
     for one in CALLS.values():
         found[f"{one.namespace.__name__}.{one.function.__name__}"] = partial(partial, one.start)
-    return found
+    return dict(sorted(found.items()))  # the order of CALLS depends on which tests were imported first
 
 
 def asynchronous_methods(kind: type) -> list[str]:
