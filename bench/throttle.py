@@ -11,6 +11,8 @@ from contextlib import contextmanager
 from multiprocessing.synchronize import Event
 from typing import Final
 
+from bench.run import verify
+
 _PERIOD_S: Final = 0.05  # far below the timeouts of elections
 
 
@@ -26,6 +28,7 @@ def throttled(pids: Sequence[int], share: float) -> Iterator[None]:
     finally:
         should_stop.set()
         process.join()
+    verify(process.exitcode == 0, f"the throttling process ended with status {process.exitcode}")
 
 
 def _alternate(pids: Sequence[int], share: float, should_stop: Event) -> None:

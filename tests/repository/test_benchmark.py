@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import math
+import multiprocessing
 import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -20,6 +22,7 @@ from bench.objects import ObjectFactory, Payload
 from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
 from bench.stores import PAGE_KEYS, StatusError, Store
+from bench.throttle import throttled
 from tests.support.repository import ROOT
 
 MACHINE = Machine("2026-01-01", "a CPU", 2, 8, "6.1", "3.11.2", 0.5, 0.0)
@@ -175,6 +178,17 @@ def test_workers_count_as_processes_of_their_server() -> None:
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         child = int(parent.stdout.readline())
         assert machine.with_children(parent.pid) == [parent.pid, child]
+
+
+def test_measurement_is_invalid_if_its_throttling_fails() -> None:
+    impossible_pid = int(Path("/proc/sys/kernel/pid_max").read_text())
+    others = set(multiprocessing.active_children())
+    measurement = ExitStack()
+    measurement.enter_context(throttled([impossible_pid], 0.1))
+    (throttler,) = set(multiprocessing.active_children()) - others
+    throttler.join()
+    with pytest.raises(VerificationError, match="ended with status 1"):
+        measurement.close()
 
 
 def test_saved_results_render_as_tables_and_a_chart(tmp_path: Path) -> None:
