@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Final, NamedTuple
 
 import boto3
@@ -54,6 +56,18 @@ def run_workers(endpoint: Endpoint, count: int, size: int, ramp_s: float, second
             else:
                 records.append(Record(sent_s, time.monotonic(), Outcome.COMPLETED))
 
-    with closing(s3), ThreadPoolExecutor(count) as pool:
+    with _rare_thread_switches(), closing(s3), ThreadPoolExecutor(count) as pool:
         list(pool.map(work, range(count)))
     return Puts(started_s, records, len(attempts) - len(records))
+
+
+@contextmanager
+def _rare_thread_switches() -> Iterator[None]:
+    """A thread that waits for the GIL wakes up once per switch interval. At the default of 5 ms, hundreds of them
+    saturate the generator's core, and leave the servers idle."""
+    before_s = sys.getswitchinterval()
+    sys.setswitchinterval(1.0)
+    try:
+        yield
+    finally:
+        sys.setswitchinterval(before_s)
