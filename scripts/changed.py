@@ -35,7 +35,7 @@ CORE_SOURCES = ("raftfs/server/chunks/", "raftfs/server/consensus/", "raftfs/ser
 # first matching pattern wins, and `*` also matches `/`. A path that matches none needs EVERYTHING, which is right for
 # what all else builds on: raftfs/common/, the limits, the dependencies and the shared test helpers.
 NEEDS = {
-    "raftfs/models/*": "test-cluster test-clients api versions",
+    "raftfs/models/*": "test-cluster test-clients api",
     "raftfs/server/consensus/*": "test-cluster searches nemesis planted power",
     "raftfs/server/chunks/*": "test-cluster searches nemesis power",
     "raftfs/server/state/*": "test-cluster test-clients searches interfaces exposure recovery power",
@@ -55,7 +55,7 @@ NEEDS = {
     "raftfs/interfaces/mount/*": "test-cluster mounts interfaces syncs tests/interfaces/mount",
     "raftfs/interfaces/csi/*": "test-cluster kubernetes tests/interfaces/csi",
     "raftfs/client/synchronization/*": "test-cluster syncs windows tests/client tests/cli",
-    "raftfs/client/*": "test-cluster test-clients interfaces syncs windows versions tests/client tests/system/faults",
+    "raftfs/client/*": "test-cluster test-clients interfaces syncs windows tests/client tests/system/faults",
     "raftfs/copying/backup/*": "test-cluster test-clients recovery syncs tests/copying/backup tests/system/operations",
     "raftfs/copying/replication/*": "test-cluster test-clients recovery sites exposure tests/copying/replication",
     "raftfs/copying/migration/*": "test-cluster test-clients recovery providers",

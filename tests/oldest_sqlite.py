@@ -1,7 +1,7 @@
 """``python -m tests.oldest_sqlite [ARGUMENT ...]``: run pytest with the oldest SQLite that raftfs supports.
 
 Without arguments, it runs the tests of the code that contains SQL. Needs micromamba, a C compiler, and a Python that
-loads SQLite as a shared library, as Debian's does.
+loads SQLite as a shared library, as conda-forge's does.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def main() -> int:
     query = [sys.executable, "-c", "import sqlite3; print(sqlite3.sqlite_version)"]
     loaded = subprocess.check_output(query, env=environment, text=True).strip()
     if loaded != VERSION:
-        sys.exit(f"{sys.executable} uses SQLite {loaded} instead of {VERSION}: run this with Debian's Python")
+        sys.exit(f"{sys.executable} uses SQLite {loaded} instead of {VERSION}: run this with a Python that loads SQLite dynamically")
     print(f"SQLite {loaded}", flush=True)
     arguments = sys.argv[1:] or ["--numprocesses=2", "--dist=loadfile", *TESTS_OF_SQL]
     return subprocess.call([sys.executable, "-m", "pytest", *arguments], cwd=ROOT, env=environment)

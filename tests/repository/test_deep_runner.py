@@ -185,7 +185,7 @@ def test_parts_of_this_repository_use_their_own_tests():
     sources = Sources(ROOT)
     used = {part.name: sources.used_by(part) for part in PARTS}
 
-    use_all_tests = ("versions", "pythons", "searches-other")  # the last one has the tests of the repository
+    use_all_tests = ("builds", "searches-other")  # the last one has the tests of the repository
 
     def users(path):
         return {name for name, paths in used.items() if path in paths and not name.startswith(use_all_tests)}

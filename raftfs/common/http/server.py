@@ -25,7 +25,6 @@ from raftfs.common.http.connections.excess_connections import ExcessConnections
 from raftfs.common.http.dispatcher import HttpApp, RequestDispatcher
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE, FastPathCall, FastPathHandler, FastPathWriter
 from raftfs.common.http.http11 import encode_response
-from raftfs.common.http.library_versions import check_library_versions
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.http.request import ClientInfo, ConnectionPeer, Request
 from raftfs.common.http.response import problem_response
@@ -113,7 +112,6 @@ class HttpServer:
 
     async def __aenter__(self) -> Self:
         drop_variables_from_logs()
-        check_library_versions()
         warn_if_aiohttp_unsupported()
         self._clock = asyncio.get_running_loop().time
         waiting_max = max(1, self._connections_max * 4 // 5)  # another client must still get a connection

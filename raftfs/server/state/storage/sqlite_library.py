@@ -10,7 +10,8 @@ from typing import Final
 from raftfs.errors import ConfigError
 
 SQLITE_VERSION_MIN: Final = (3, 34)
-"""That of RHEL 9 and its clones. All SQL of servers and clients must run on it (``python -m tests.oldest_sqlite``)."""
+"""That of RHEL 9 and its clones, which a Python that was built there uses. All SQL of servers and clients must run on
+it (``python -m tests.oldest_sqlite``)."""
 
 _REMEDY: Final = "upgrade the system's SQLite, or install raftfs with a Python that has its own, such as conda-forge's"
 

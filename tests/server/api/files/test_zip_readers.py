@@ -7,12 +7,12 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from stream_unzip import stream_unzip
 
 from raftfs.client import AsyncClient
 from raftfs.limits import CHUNK_BYTES, WRITE_SLICE_BYTES
@@ -33,10 +33,6 @@ def run(command: list[str], directory: Path, **options: object) -> bytes:
 
 
 def unzip_stream(pieces: Iterator[bytes]) -> Iterator[tuple[str, Iterator[bytes]]]:
-    if sys.version_info >= (3, 15):
-        pytest.skip("stream-unzip has no wheel for this Python")
-    from stream_unzip import stream_unzip
-
     return ((name.decode(), data) for name, _, data in stream_unzip(pieces))
 
 
