@@ -54,7 +54,7 @@ def main() -> int:
     query = [sys.executable, "-c", "import sqlite3; print(sqlite3.sqlite_version)"]
     loaded = subprocess.check_output(query, env=environment, text=True).strip()
     if loaded != VERSION:
-        sys.exit(f"{sys.executable} uses SQLite {loaded} instead of {VERSION}: run this with a Python that loads SQLite dynamically")
+        sys.exit(f"{sys.executable} uses SQLite {loaded} instead of {VERSION}: it must load SQLite dynamically")
     print(f"SQLite {loaded}", flush=True)
     arguments = sys.argv[1:] or ["--numprocesses=2", "--dist=loadfile", *TESTS_OF_SQL]
     return subprocess.call([sys.executable, "-m", "pytest", *arguments], cwd=ROOT, env=environment)

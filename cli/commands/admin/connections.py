@@ -246,7 +246,8 @@ def _validate(new: Connection, *, should_connect: bool) -> None:
 
 
 def _describe(connection: Connection, saved: SavedConnections) -> dict[str, Any]:
-    fields = connection._asdict() | {"default": connection.name == saved.default}
+    fields = connection._asdict()
+    fields["default"] = connection.name == saved.default
     for secret in ("token", "jwt"):
         if fields[secret] is not None and not fields[secret].startswith("@"):
             fields[secret] = "(hidden)"

@@ -75,7 +75,8 @@ def provision(
     from raftfs_cli.process.serving import set_up_logging
 
     async def run() -> None:
-        options = {"deadline_s": limits.PROVISION_REQUEST_S} | connection.client_kwargs()
+        options = connection.client_kwargs()
+        options.setdefault("deadline_s", limits.PROVISION_REQUEST_S)
         async with Kubernetes.in_cluster() as kubernetes, AsyncClient(**options) as client:
             await ProvisionLoop(Provisioner(kubernetes, VolumeStore(client, root), driver_name, secret_namespace)).run()
 

@@ -5,7 +5,7 @@ Unpickled copies with equal options share them, because a task queue unpickles a
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Hashable
+from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
 from raftfs.client.async_client import AsyncClient
@@ -17,6 +17,8 @@ from raftfs.common.fork_hooks import after_fork, never_finalize
 
 T = TypeVar("T")
 
+type _Key = tuple[Options, type, bool | None]
+
 
 class _Backend:
     """An ``AsyncClient`` and its thread, which stop when their last user leaves.
@@ -25,7 +27,7 @@ class _Backend:
     write their field before they read the other's, so at least one of them notices a race.
     """
 
-    def __init__(self, options: Options, key: Hashable, user: object) -> None:
+    def __init__(self, options: Options, key: _Key, user: object) -> None:
         self._key = key
         self._users = {user}
         self._is_retired = False
@@ -74,7 +76,7 @@ class _Backend:
             self.thread.stop()
 
 
-_shared: Final[dict[Hashable, _Backend]] = {}
+_shared: Final[dict[_Key, _Backend]] = {}
 _running: Final[dict[_Backend, bool]] = {}  # whoever removes a backend stops it
 
 

@@ -632,8 +632,9 @@ def _virtual_time_loop() -> Iterator[SimLoop]:
     finally:
         for task in asyncio.all_tasks(loop):  # the clients of a failed run, whose cleanup still needs the loop
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-            with suppress(RuntimeError):
-                task.get_coro().close()
+            if (coroutine := task.get_coro()) is not None:
+                with suppress(RuntimeError):
+                    coroutine.close()
         loop.close()
 
 

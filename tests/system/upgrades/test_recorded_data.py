@@ -63,7 +63,7 @@ def without_new_fields(found: Any, recorded: Any) -> Any:
     if isinstance(found, dict) and isinstance(recorded, dict):
         return {key: without_new_fields(found[key], value) for key, value in recorded.items()}
     if isinstance(found, list) and isinstance(recorded, list) and len(found) == len(recorded):
-        return list(map(without_new_fields, found, recorded))
+        return list(map(without_new_fields, found, recorded, strict=True))
     return found
 
 

@@ -138,8 +138,9 @@ class SimProcess:
                 if awaited is not None and awaited.done():
                     _ = awaited.cancelled() or awaited.exception()  # likewise for the awaited future
                 task._log_destroy_pending = False  # type: ignore[attr-defined]
-                with suppress(RuntimeError, ProcessEnded):
-                    task.get_coro().close()
+                if (coroutine := task.get_coro()) is not None:
+                    with suppress(RuntimeError, ProcessEnded):
+                        coroutine.close()
         self._tasks = []
 
     def register_task(self, task: asyncio.Task[Any]) -> None:

@@ -207,7 +207,9 @@ def _filter_readable_paths(stored: StoredStandbyMarker | None) -> StoredStandbyM
 
 def parse_standby_marker_change(body: shapes.MarkerChange) -> StandbyMarkerChange:
     """Convert a transaction's standby marker change from its JSON model to its command form. Raises InvalidPath."""
-    marker = StandbyMarker(**body.marker.model_dump() | {"paths": [normalize(path) for path in body.marker.paths]})
+    marker_fields = body.marker.model_dump()
+    marker_fields["paths"] = [normalize(path) for path in body.marker.paths]
+    marker = StandbyMarker(**marker_fields)
     copied = None if body.copied is None else ReplicatedObjects(**body.copied.model_dump())
     dates, failures = [EntryTimestamps(*one) for one in body.dates], None
     if body.failures is not None:

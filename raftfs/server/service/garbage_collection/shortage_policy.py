@@ -106,7 +106,7 @@ def forecast_growths(
         slice_s = delays * timing.collection_delay_s / _SLICES
         written_by_slice = _sum_by_slice(written, slice_s)
         for bucket, amounts in ended.items():
-            replaced = list(map(min, _sum_by_slice(amounts, slice_s), written_by_slice))
+            replaced = list(map(min, _sum_by_slice(amounts, slice_s), written_by_slice, strict=True))
             steady = min(sum(replaced) / _SLICES, 2 * min(replaced))  # a burst during a trickle is not a trend
             growths[bucket] = max(growths[bucket], steady / slice_s * timing.forecast_s)
     return growths

@@ -48,7 +48,8 @@ def _to_share(row: tuple[Any, ...]) -> Share:
     (lineage,) = row[12:13] or (None,)  # format 5 this one
     (is_of_file,) = row[13:] or (False,)  # and format 9 this one
     decoded = None if policy is None else _policy_decoder.decode(policy)
-    return Share(*(*row[:9], bool(lists), decoded, decode_lineage(lineage), bool(is_of_file)))
+    values: tuple[Any, ...] = (*row[:9], bool(lists), decoded, decode_lineage(lineage), bool(is_of_file))
+    return Share(*values)
 
 
 def _encode_policy(policy: BucketPolicy) -> bytes:

@@ -132,8 +132,9 @@ def list_recent_deletions(
             before = revision
             count = len(found)
             for _, removed, is_gone in same:
-                if removed is None and len(found) == count:
-                    found += _locked_versions_deleted_at(db, history, path, revision, limit - count)
+                if removed is None:
+                    if len(found) == count:
+                        found += _locked_versions_deleted_at(db, history, path, revision, limit - count)
                 elif is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
                     found += points.adjust(_version_deleted_at(history, removed, revision))
     return HistoryPage(found, [])

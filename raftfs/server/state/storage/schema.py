@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private, remove_world_access
@@ -224,7 +224,8 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> S
     ).fetchone()
     if row is None:
         raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
-    meta = StateMeta(formats, *(*row, active_format(db)))
+    values: tuple[Any, ...] = (*row, active_format(db))
+    meta = StateMeta(formats, *values)
     if meta.format >= Since.STEADY_TIME:
         (meta.steady_ms,) = db.execute("SELECT steady_ms FROM meta").fetchone()
     return meta

@@ -94,8 +94,8 @@ class WalChecksums:
         frames. Only for the writer, and for a reader that is using the WAL, because no other can be sure that the WAL
         is not reused meanwhile. This runs for every write, so it avoids calls and temporary objects."""
         with self._lock:
-            count: int
-            count, salts = INDEX_HEADER.unpack(self._index)  # during a commit, the old or the new count
+            header: tuple[int, bytes] = INDEX_HEADER.unpack(self._index)
+            count, salts = header  # during a commit, the old or the new count
             if salts != self._salts:
                 self._frames = []
                 self._versions = set()
@@ -151,8 +151,7 @@ class WalChecksums:
         return [page for page, _ in self._frames[start:stop]]
 
     def count_copied_frames(self) -> int:
-        count: int
-        (count,) = _BACKFILL.unpack(os.pread(self._index_fd, _BACKFILL.size, 0))
+        count: int = _BACKFILL.unpack(os.pread(self._index_fd, _BACKFILL.size, 0))[0]
         return count
 
     def file_bytes(self) -> int:

@@ -142,4 +142,4 @@ class MeteredStore:
         finally:
             db.set_progress_handler(None, 0)
         cost = Cost(len(ticks) * _INSTRUCTIONS_PER_TICK, db.total_changes - changes_before, entry_bytes)
-        self.costs[name] = Cost(*map(max, cost, self.costs.get(name, cost)))
+        self.costs[name] = Cost(*map(max, cost, self.costs.get(name, cost), strict=True))

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -26,13 +26,18 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, Result, UploadChunk, UploadState
 
-if TYPE_CHECKING:
-    import hashlib
-
 ChunkAtOffset = tuple[int, ChunkRef]
 
 
 Resend = Callable[[], Awaitable[PushResult]]
+
+
+class Checksum(Protocol):
+    """A running hash of ``hashlib``."""
+
+    def update(self, data: Buffer, /) -> None: ...
+    def digest(self) -> bytes: ...
+    def copy(self) -> Checksum: ...
 
 
 class TooFewReplicas(Exception):
@@ -77,7 +82,7 @@ class ChunkSender:
             return [hash_chunk(data) for data in contents]
         return await self._workers.run(lambda: [hash_chunk(data) for data in contents])
 
-    async def update_checksum(self, checksum: hashlib._Hash, data: Buffer) -> None:
+    async def update_checksum(self, checksum: Checksum, data: Buffer) -> None:
         await self._workers.run(checksum.update, data)
 
     async def read_chunk(self, ref: ChunkRef) -> bytes:
@@ -244,7 +249,7 @@ class ChunkWriter:
         tail: list[ChunkAtOffset],
         file_size: int | None,
         keep_partial: bool,
-        checksum: hashlib._Hash | None = None,
+        checksum: Checksum | None = None,
         verify: Callable[[], None] | None = None,
         admit: Callable[[int], Awaitable[None]],
     ) -> None:
