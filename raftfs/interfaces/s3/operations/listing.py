@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import binascii
 import re
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64decode, urlsafe_b64encode
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -251,8 +250,8 @@ def encode_continuation_token(key: str) -> str:
 
 def decode_token(token: str) -> str:
     try:
-        found = urlsafe_b64decode(token.encode("ascii")).decode()
-    except (binascii.Error, ValueError):
+        found = b64decode(token, altchars=b"-_", ignorechars=b"").decode()
+    except ValueError:
         found = ""
     if not found or encode_continuation_token(found) != token:
         raise S3Error("InvalidArgument", "The continuation token provided is incorrect")

@@ -10,9 +10,8 @@ cursor: a page starts after the last key, or after any other string.
 
 from __future__ import annotations
 
-import binascii
 import sqlite3
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64decode, urlsafe_b64encode
 from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
@@ -64,15 +63,15 @@ class ListingQuery(msgspec.Struct, frozen=True):
 
 
 def serialize_cursor(cursor: msgspec.Struct) -> str:
-    return urlsafe_b64encode(msgspec.msgpack.encode(cursor)).decode().rstrip("=")
+    return urlsafe_b64encode(msgspec.msgpack.encode(cursor), padded=False).decode()
 
 
 def parse_cursor(text: str, decoder: msgspec.msgpack.Decoder[CursorT]) -> CursorT:
     """Decode a cursor string. Raises InvalidRequest if it is malformed."""
     try:
-        padded = text.encode("ascii") + b"=" * (-len(text) % 4)
-        return decoder.decode(urlsafe_b64decode(padded))
-    except (UnicodeEncodeError, binascii.Error, msgspec.MsgspecError, ValueError):
+        # Unlike ``urlsafe_b64decode``, this rejects every character outside the alphabet.
+        return decoder.decode(b64decode(text, altchars=b"-_", padded=False, ignorechars=b""))
+    except (msgspec.MsgspecError, ValueError):
         raise InvalidRequest("the cursor is invalid: pass the `next` value of the previous page unchanged") from None
 
 

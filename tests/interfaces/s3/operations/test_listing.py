@@ -73,6 +73,7 @@ def test_listing_errors_and_page_size_limits(s3: Any, full: str, endpoint: Endpo
     assert error_code(s3.list_objects_v2, Bucket="none-of-these") == "NoSuchBucket"
     assert error_code(s3.list_objects_v2, Bucket="none-of-these", Prefix="a/") == "NoSuchBucket"
     assert error_code(s3.list_objects_v2, Bucket=full, ContinuationToken="?") == "InvalidArgument"
+    assert error_code(s3.list_objects_v2, Bucket=full, ContinuationToken="a+b/") == "InvalidArgument"
     assert listed_names(s3.list_objects_v2(Bucket=full, MaxKeys=0)) == []
     with endpoint.fs.transaction() as changes:
         for number in range(1000):

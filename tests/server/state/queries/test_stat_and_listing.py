@@ -156,7 +156,7 @@ def test_cursor_of_another_listing_is_rejected(tree: Driver) -> None:
     ).entries
 
 
-@pytest.mark.parametrize("cursor", ["", "x", "!!!!", "\u00e9", "kA==", "AAAA" * 50, "gA"])
+@pytest.mark.parametrize("cursor", ["", "x", "!!!!", "\u00e9", "kA==", "AAAA" * 50, "gA", "a+b/"])
 def test_malformed_cursor_is_rejected(tree: Driver, cursor: str) -> None:
     with pytest.raises(InvalidRequest):
         tree.reader.run_query(list_entries, "/a", limit=1, cursor=cursor)
