@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftfs_cli.terminal import help_text, output
+import typer
+
+from raftfs_cli.terminal import help_text
 
 _DELETING_VERBS: Final = ("delete", "remove", "revoke")
 _SYNONYMS: Final[dict[str, tuple[str, ...]]] = {
@@ -55,13 +57,13 @@ class PathOrVerbGroup(VerbGroup):
         options, words, _ = self.make_parser(context).parse_args([*args])  # no words follow an unknown option
         if words:
             return self.get_command(context, words[0]) is not None
-        help_option = self.get_help_option(context)  # its name differs between releases of click
+        help_option = self.get_help_option(context)
         return help_option is not None and help_option.name in options
 
     def invoke(self, ctx: Any) -> Any:
         try:
             return super().invoke(ctx)
-        except output.UsageError as error:
+        except typer.TyperException as error:
             if (path := self._parse_as_path(ctx)) is None or self.get_command(ctx, path) is None:
                 raise
             problem = error.format_message().removesuffix(".")
@@ -72,7 +74,7 @@ class PathOrVerbGroup(VerbGroup):
         words = ctx.meta[_GROUP_ARGS_KEY]
         try:
             context = self.path_command.make_context(ctx.info_name, words, ctx.parent, help_option_names=[])
-        except output.UsageError:
+        except typer.TyperException:
             return None
         path: str | None = context.params["path"]
         return path

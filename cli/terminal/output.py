@@ -12,7 +12,7 @@ import traceback
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -23,11 +23,6 @@ from raftfs.compatibility.client_only import explain_import_error
 from raftfs.errors import ConfigError, NotTrusted, RaftfsError, Unauthorized, Unavailable
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable
-
-if TYPE_CHECKING:
-    UsageError = typer.TyperException
-else:
-    UsageError = typer.BadParameter.__base__  # typer exports this class only since 0.27.2
 
 DEV_UP_HINT: Final = "`raftfs dev up` starts a cluster on this machine"
 
@@ -206,7 +201,7 @@ def _exit_code_and_error_json(error: BaseException) -> tuple[int, dict[str, Any]
         return error.exit_code, None
     if isinstance(error, (typer.Abort, KeyboardInterrupt)):
         return exit_codes.INTERRUPTED, {"title": "Interrupted", "detail": "interrupted", "code": "interrupted"}
-    if isinstance(error, UsageError):
+    if isinstance(error, typer.TyperException):
         return error.exit_code, _usage_error_json(error)
     if isinstance(error, OSError):
         if error.errno in (errno.ENOSPC, errno.EDQUOT):  # make clear that the local disk is full, not the store's
@@ -322,7 +317,7 @@ _HINTS = {
 }
 
 
-def _usage_error_json(error: UsageError) -> dict[str, Any]:
+def _usage_error_json(error: typer.TyperException) -> dict[str, Any]:
     context = getattr(error, "ctx", None)
     command = context.command_path if context is not None else "raftfs"
     message = _misplaced_option_message(error) or error.format_message().rstrip(".").replace("Value error, ", "")
@@ -330,7 +325,7 @@ def _usage_error_json(error: UsageError) -> dict[str, Any]:
     return {"title": "Invalid command line", "detail": f"{named}{message}; see `{command} --help`", "code": "usage"}
 
 
-def _misplaced_option_message(error: UsageError) -> str | None:
+def _misplaced_option_message(error: typer.TyperException) -> str | None:
     """Return a message if the unknown option is a global one that must precede the command, otherwise None."""
     option, context = getattr(error, "option_name", None), getattr(error, "ctx", None)
     if option is None or context is None:

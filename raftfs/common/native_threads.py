@@ -60,7 +60,7 @@ def set_thread_owner(owner: object) -> None:
 
 
 class CannotStartThread(RuntimeError):
-    """The system's limit is reached, or the program is exiting: Python 3.12 starts no thread in ``atexit``."""
+    """The system's limit is reached, or the interpreter is shutting down after the ``atexit`` functions."""
 
 
 class NativeThread:
@@ -70,8 +70,6 @@ class NativeThread:
         self._thread: threading.Thread | None = None  # None under gevent
         self._running = native_lock()
         self._running.acquire()
-        if sys.is_finalizing():  # Python 3.11 would wait forever for the thread to start
-            raise CannotStartThread("the interpreter is shutting down")
         arguments = (target, thread_owner())
         try:
             if is_gevent_active():

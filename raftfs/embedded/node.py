@@ -9,7 +9,7 @@ import os
 import time
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, Unpack, cast, overload
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Client
@@ -26,17 +26,11 @@ from raftfs.errors import ConfigError, DeadlineExceeded, Unavailable
 from raftfs.server.node_status import NodeStatus
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
     from raftfs.embedded.in_process import InProcessNode
     from raftfs.server.service.service import Service
 
-    # The type of client, which the kind of block determines.
-    C_co = TypeVar("C_co", covariant=True, default=Client | AsyncClient)
-else:
-    from typing import TypeVar
-
-    C_co = TypeVar("C_co", covariant=True)
+# The type of client, which the kind of block determines.
+C_co = TypeVar("C_co", covariant=True, default=Client | AsyncClient)
 
 log = logging.getLogger(__name__)
 

@@ -50,7 +50,7 @@ class _Page(_Response, Generic[T]):
 
     # Not a private attribute, which pydantic would compare, copy and pickle.
     __slots__ = ("_continuation",)
-    __items_field__: ClassVar[str]  # older releases of pydantic reject a class variable with a private name
+    __items_field__: ClassVar[str]
 
     if not TYPE_CHECKING:
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import inspect
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -146,9 +145,8 @@ async def test_async_file_that_is_never_closed_warns(fs: AsyncClient, folder: st
     await file.write(b"a")
     files = [file]
     del file
-    with pytest.warns(ResourceWarning, match="never closed"):  # noqa: PT031
+    with pytest.warns(ResourceWarning, match="never closed"):
         files.clear()
-        gc.collect()  # on Python 3.12, a reference cycle holds the frame that opened the file
 
 
 async def test_lease(fs: AsyncClient, folder: str) -> None:

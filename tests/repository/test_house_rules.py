@@ -85,13 +85,6 @@ def nothing_is_pickled(source: SourceFile) -> Iterator[str]:
                 yield f"{source.name}:{_line(node)}: imports {module}"
 
 
-def no_numbered_placeholders(source: SourceFile) -> Iterator[str]:
-    """Python 3.12.0 to 3.12.3 warn about numbered SQL placeholders, which stops a node if warnings are errors."""
-    for node in source.nodes(ast.Constant) if source.is_in("raftfs") else ():
-        if isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
-            yield f"{source.name}:{node.lineno}: a numbered placeholder; take ? or :name"
-
-
 def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
     """A test that patches our own code no longer tests that code; inject a fake instead."""
     if not source.is_in("tests", "bench") or not re.search("mock|monkeypatch", source.text):
@@ -405,7 +398,6 @@ RULES: tuple[Rule, ...] = (
     sessions_use_keepalive,
     one_module_owns_fsync,
     nothing_is_pickled,
-    no_numbered_placeholders,
     own_code_is_not_patched,
     functions_fit_a_screen,
     packages_have_a_docstring,
@@ -498,7 +490,6 @@ VIOLATIONS = [
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
     (nothing_is_pickled, "raftfs/server/consensus/core/engine.py", "import pickle\n"),
     (nothing_is_pickled, "raftfs/client/core.py", "def f():\n    from pickle import loads\n"),
-    (no_numbered_placeholders, "raftfs/server/state/x.py", "db.execute(f'SELECT {x} FROM y WHERE z = ?1', (1,))\n"),
     (own_code_is_not_patched, "tests/x.py", "from unittest.mock import patch\n"),
     (own_code_is_not_patched, "tests/x.py", "from unittest import mock\n"),
     (
@@ -553,7 +544,6 @@ VALID_EXAMPLES = [
         "from raftfs.common.disk import fsync\nfsync.sync_data(3, 'x')\n",
     ),
     (nothing_is_pickled, "tests/client/test_pickle.py", "import pickle\n"),
-    (no_numbered_placeholders, "raftfs/server/state/x.py", "db.execute('SELECT ?, :one LIMIT 1', (1,))\n"),
     (own_code_is_not_patched, "tests/x.py", "def t(monkeypatch):\n    monkeypatch.setenv('RAFTFS_ENDPOINTS', 'x')\n"),
     (
         own_code_is_not_patched,

@@ -57,7 +57,6 @@ def extract_files(format: int, folder: Path, *paths: str) -> None:
         pytest.skip(f"not shown: the history of this copy does not reach back to {RELEASES[format][:7]}")
     archive = subprocess.check_output(["git", "-C", str(ROOT), "archive", RELEASES[format], *paths])
     folder.mkdir(parents=True, exist_ok=True)
-    # tarfile warns without an extraction filter from Python 3.12 on, and has no filters before 3.11.4.
     subprocess.run(["tar", "--extract", "--no-same-owner", "--directory", folder], input=archive, check=True)
 
 

@@ -169,7 +169,7 @@ class _DeclaredMethod:
 
     @property
     def __wrapped__(self) -> Callable[..., Any]:
-        """From Python 3.12, ``Mock(spec=...)`` finds coroutine functions without calling ``__get__``."""
+        """``Mock(spec=...)`` finds coroutine functions without calling ``__get__``."""
         if self._base is not EarlierAsyncNames:
             raise AttributeError("__wrapped__")
         return self._load().run

@@ -39,7 +39,7 @@ def allowing_nested_updates(update: F) -> F:
             change = inside_change()(change)
         return update(client, path, change, **options)
 
-    run.__annotations__ = update.__annotations__  # from Python 3.14 on, ``wraps`` does not copy assigned annotations
+    run.__annotations__ = update.__annotations__  # ``wraps`` does not copy assigned annotations
     return cast("F", run)
 
 

@@ -14,7 +14,7 @@ from raftfs.common.http.http11 import RequestHead
 from raftfs.common.http.request import is_digits
 from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 
-# No possessive quantifiers, which match wrongly in Python 3.11.2. The grammar is unambiguous, so time stays linear.
+# The grammar is unambiguous, so matching takes linear time.
 _TOKEN: Final = rb"[\w!#$%&'*+.^`|~-]"
 _TEXT: Final = rb"[\t -~\x80-\xff]"
 _QUOTED: Final = rb'"(?:[\t !#-\[\]-~\x80-\xff]|\\%s)*"' % _TEXT

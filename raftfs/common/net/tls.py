@@ -96,8 +96,8 @@ def server_context(
 
 
 def verifying_context(ca: Path | str | None = None) -> ssl.SSLContext:
-    """Like ``ssl.create_default_context``, but accept the same certificates on every Python. From 3.13 on, the default
-    rejects a CA from a plain ``openssl req -x509``, and accepts an intermediate CA without its root."""
+    """Like ``ssl.create_default_context``, but without the strict checks that reject a CA from a plain
+    ``openssl req -x509``. An intermediate CA is accepted without its root."""
     context = ssl.create_default_context(cafile=ca)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

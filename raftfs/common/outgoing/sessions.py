@@ -6,7 +6,6 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
@@ -43,7 +42,7 @@ class CertificateRejected(aiohttp.ClientConnectionError):
     """The node aborted the TLS handshake because the client certificate is invalid or missing."""
 
 
-ATTEMPT_ERRORS: Final = (aiohttp.ClientError, OSError, asyncio.TimeoutError)
+ATTEMPT_ERRORS: Final = (aiohttp.ClientError, OSError)  # TimeoutError is an OSError
 """The errors of an attempt that are caused by the node or the network, not by the request."""
 
 CONNECT_ERRORS: Final = (
@@ -115,8 +114,7 @@ class NodeConnector(KeepaliveConnector):
         """Also abort the connections of abandoned uploads, which stay open until the node has read their data."""
         await super().close(**options)
         for transport in list(self._transports):
-            with suppress(AttributeError):  # asyncio raises it for some transports that are already closed
-                transport.abort()
+            transport.abort()
         await asyncio.sleep(0)  # an aborted transport closes its socket in a callback
 
 

@@ -12,7 +12,7 @@ import typer
 
 from raftfs.testing import LocalCluster
 from raftfs_cli.main import app
-from raftfs_cli.terminal import exit_codes, output
+from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 
 SPELLINGS: Final = ("s3://bucket/key", "prdo:/x", "prdo:x", "prdo:", "me@host:dir", "s3:host/bucket")
@@ -90,7 +90,7 @@ def parser_rejects(command: Any, parameter: Any, word: str) -> bool:
         words = [parameter.opts[0], word]
     try:
         command.make_context(command.name, words)
-    except (output.UsageError, ValueError) as error:
+    except (typer.TyperException, ValueError) as error:
         return "of that name" in str(error)
     return False
 

@@ -178,7 +178,7 @@ def test_clients_are_pickled_as_their_configuration(blocking: Client, server_url
 
 
 def run_script(script: str, *arguments: str) -> str:
-    # Newer Python releases warn about forking a process with threads, which is exactly what is tested here.
+    # Python warns about forking a process with threads, which is exactly what is tested here.
     command = [sys.executable, "-W", "error", "-W", "ignore::DeprecationWarning", "-c", script, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
     assert (done.returncode, done.stderr) == (0, "")

@@ -40,12 +40,31 @@ def test_client_can_first_be_imported_at_exit(launcher: Launcher, can_start_thre
 
         @atexit.register
         def save():
-            if not {can_start_threads}:  # as in Python 3.12
+            if not {can_start_threads}:  # as at the system's limit
                 threading.stack_size(2**60)
             import workload
             print(workload.run())
     """
     assert launcher.run_script(script) == "done\n"
+
+
+def test_client_can_be_created_while_the_interpreter_shuts_down(launcher: Launcher, cluster: LocalCluster) -> None:
+    script = """
+        import gc, sys, raftfs
+
+        class Saver:
+            def __del__(self):
+                with raftfs.connect() as fs:
+                    fs.write_text(PATH, f"finalizing: {sys.is_finalizing()}")
+
+        gc.set_threshold(10**9)  # only the last collection finds the cycle
+        saver = Saver()
+        saver.cycle = saver
+        del saver
+    """
+    launcher.run_script(script)
+    with cluster.client() as fs:
+        assert fs.read_text(launcher.path) == "finalizing: True"
 
 
 def test_unclosed_client_discards_its_uploads_at_exit(launcher: Launcher, cluster: LocalCluster) -> None:

@@ -56,7 +56,7 @@ UNREDACTED = {
     "common.http.server": "target",
     "common.protocol.routes": "found match path",
     "server.frontend.forward": "response",
-    "server.frontend.upstream": "body response value .0",  # from Python 3.15, the iterable of a generator expression
+    "server.frontend.upstream": "body response value .0",  # .0 is the iterable of a generator expression
     # Conversions that do not wait.
     "client.blocking.client": "result",
     "client.blocking.loop_thread": "task",

@@ -30,7 +30,6 @@ from raftfs.copying.replication.history.withheld_order import (
     TEMPORARY_MARKER_MS,
     Drop,
     Move,
-    Occurrence,
     Reinstate,
     ReleasedPath,
     Repair,
@@ -73,8 +72,7 @@ class _Journal(BaseModel):
     those that are being restored from the trash, each with the revision of its deletion."""
 
     buckets: dict[str, int] = Field(default_factory=dict)
-    # The fields of ReleasedPath, because pydantic 2.9 cannot handle a NamedTuple that contains models.
-    released: dict[str, tuple[list[WithheldEntry], list[Occurrence]]] = Field(default_factory=dict)
+    released: dict[str, ReleasedPath] = Field(default_factory=dict)
 
 
 async def restore_withheld(target: AsyncClient, path: StorePath = "/") -> int:
@@ -107,7 +105,7 @@ class _Restore:
     async def run(self, top: str) -> int:
         await self._load_journal()
         await self._prepare_buckets(
-            {path: entries for path, (entries, _) in self._journal.released.items() if paths.is_inside(path, top)}
+            {path: one.withheld for path, one in self._journal.released.items() if paths.is_inside(path, top)}
         )
         async with aclosing(_iter_groups(self._client, top)) as groups:
             async for group in groups:
@@ -241,7 +239,7 @@ class _Restore:
         await self._prepare_buckets(group)
         histories = await read_histories(self._client, list(group))
         for path, entries in group.items():
-            known = ReleasedPath(*self._journal.released.get(path, ([], [])))
+            known = self._journal.released.get(path, ReleasedPath([], []))
             self._journal.released[path] = known.extended(entries, histories[path])
         await self._save_journal()
 
@@ -261,7 +259,7 @@ class _Restore:
             previous = repairs
             repairs = {}
             for path, history in (await read_histories(self._client, pending, chunks=True)).items():
-                repair = plan_repair(ReleasedPath(*self._journal.released[path]), history)
+                repair = plan_repair(self._journal.released[path], history)
                 if repair is None:
                     self._finish(history)
                 elif isinstance(repair, Reinstate) and repair == previous.get(path):
@@ -283,7 +281,7 @@ class _Restore:
             if bucket is None or bucket not in self._versioned:
                 continue
             listed = {one.record.version_id for one in history.versions}
-            for entry in ReleasedPath(*self._journal.released[path]).withheld:
+            for entry in self._journal.released[path].withheld:
                 if not entry.is_by_product and entry.version_id not in listed:
                     hidden_ms.setdefault(bucket, []).append(entry.modified_ms)
         for bucket, times_ms in hidden_ms.items():
@@ -312,7 +310,7 @@ class _Restore:
         await self._client.commit(txn)
 
     def _finish(self, history: KeyHistory) -> None:
-        released = ReleasedPath(*self._journal.released[history.path])
+        released = self._journal.released[history.path]
         bucket = buckets.bucket_of(history.path)
         wanted = {one.version_id for one in released.withheld if not one.is_marker} - {""}
         listed = {one.record.version_id for one in history.versions}

@@ -119,7 +119,7 @@ def test_members_are_written_with_the_permissions_of_the_key(endpoint: Endpoint,
 
 
 @pytest.mark.parametrize("include_version", [False, True])
-@pytest.mark.filterwarnings("ignore:Testing an element's truth value:DeprecationWarning:minio")  # since Python 3.12
+@pytest.mark.filterwarnings("ignore:Testing an element's truth value:DeprecationWarning:minio")
 def test_listing_has_the_metadata_and_tags_that_the_key_may_read(
     endpoint: Endpoint, s3: Any, bucket: str, include_version: bool
 ) -> None:
