@@ -23,3 +23,5 @@ build_ignore:
   - debian
   - example-3
   - helm
+  # What `make wheels` builds the hosts' Python from.
+  - python

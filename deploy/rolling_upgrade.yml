@@ -5,8 +5,9 @@
 #
 #   ansible-playbook -i inventories/example-3 rolling_upgrade.yml -e raftfs_wheel=/path/of/raftfs-0.7.0-py3-none-any.whl
 #
-# Afterwards put the new raftfs_wheel into the inventory. A new data format makes the upgrade irreversible once the last
-# member has restarted. Run with --check first: it says whether that applies, and how to postpone it.
+# The hosts' Python is python.tar.gz beside the wheel; `make wheels` builds both. Afterwards put the new raftfs_wheel into
+# the inventory. A new data format makes the upgrade irreversible once the last member has restarted. Run with --check
+# first: it says whether that applies, and how to postpone it.
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml

@@ -16,17 +16,28 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
+
+PYTHON_MIN = (3, 15)
 
 
 def _find_python(command: str) -> str:
-    """Return an interpreter that has the libraries of raftfs. That of a distribution's Ansible lacks them."""
-    program = shutil.which(os.path.expanduser(command))
-    if find_spec("raftfs") is None and program is not None:
+    """Return an interpreter that can run raftfs. Ansible's own may be too old, or lack libraries."""
+    is_new_enough = sys.version_info >= PYTHON_MIN
+    if is_new_enough and find_spec("raftfs") is not None:
+        return sys.executable
+    if program := shutil.which(os.path.expanduser(command)):
         python = Path(program).resolve().with_name("python3")
-        if python.exists():
+        probe = [python, "-c", f"import sys; sys.exit(sys.version_info < {PYTHON_MIN})"]
+        if python.exists() and subprocess.run(probe, check=False).returncode == 0:
             return str(python)
-    return sys.executable
+    if is_new_enough:
+        return sys.executable
+    raise AnsibleActionFail(
+        f"The controller needs the raftfs command on Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or later. Install raftfs "
+        "in a virtual environment of that Python, and activate it or set raftfs_tls_command."
+    )
 
 
 class ActionModule(ActionBase):

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis.machine import CannotRun
-from tests.deploy.harness import next_debian, wheels
+from tests.deploy.harness import wheels
 from tests.deploy.harness.base_system import ensure_rootfs
 from tests.deploy.harness.fleet import Fleet, check_host, remove_leftovers
 from tests.deploy.machines import ALL, FRONTENDS, NODES
@@ -56,7 +56,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
     check_host()
-    wheels.check_python()
     remove_leftovers()
     seed = secrets.randbelow(2**31) if args.seed is None else args.seed
     log_progress(f"seed {seed}; making wheels, and machines")
@@ -66,8 +65,6 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
         building = pool.submit(wheels.build, folder / "wheels", for_upgrades=has_upgrades)
         ensure_rootfs()  # if the base system is not cached yet, this mostly waits for a mirror
     built = building.result()
-    if any(step.name == "debian" for step in steps):
-        next_debian.download(folder / next_debian.SUITE, built)
     if any(step.name == "previous" for step in steps):
         wheels.build_previous(folder / wheels.PREVIOUS_SOURCE)
     fleet = Fleet(ALL)

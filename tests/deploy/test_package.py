@@ -12,6 +12,7 @@ from tests.deploy.harness import package, wheels
 from tests.deploy.harness.fleet import DATA
 from tests.deploy.harness.managed_cluster import ManagedCluster
 from tests.deploy.machines import NODES
+from tests.deploy.scenario import python_checks
 from tests.docs.conftest import code_blocks
 
 pytestmark = pytest.mark.deep
@@ -52,6 +53,9 @@ def test_cluster_is_installed_upgraded_and_removed_with_the_package(fleet, tmp_p
     member, frontend = (f"raftfs --endpoint https://{machines['n1'].address}:{port} {as_n1}" for port in (7401, 7400))
     machines["n1"].run(f"{member} token create me admin:/ > me.token && chmod 600 me.token")
     machines["n1"].run(f"echo kept | {frontend} --token @me.token put - /kept.txt")
+    without_ca = f"raftfs --endpoint https://{machines['n1'].address}:7400 --token @me.token"
+    python_checks.check_host_cas(machines["n1"], without_ca, "/etc/raftfs/ca.crt")
+    python_checks.check_line_editing(fleet, machines["n1"], without_ca, "/etc/raftfs/ca.crt")
 
     machines["n3"].run("systemctl stop raftfs-node")
     for machine in machines.values():
@@ -76,7 +80,7 @@ def test_cluster_is_installed_upgraded_and_removed_with_the_package(fleet, tmp_p
             in machines["n2"].run(f"apt-get {word} --yes raftfs 2>&1").stdout
         )
     machines["n2"].run(f"test -e {DATA}/node.json && test -e /etc/raftfs/node.toml && ! systemctl cat raftfs-node")
-    machines["n2"].run("! command -v raftfs && ! test -L /sbin/umount.fuse.raftfs")
+    machines["n2"].run("! command -v raftfs && ! test -L /sbin/umount.fuse.raftfs && ! test -e /usr/lib/raftfs")
     machines["n1"].run(f"{frontend} --token @me.token cat /kept.txt | grep kept")
 
     package.install(machines["n2"], newer)
@@ -89,7 +93,8 @@ def test_package_does_not_interfere_with_the_playbooks(fleet, tmp_path):
     first, newer = package.build(tmp_path)
     fleet.boot(["n1"])
     machine = fleet.machines["n1"]
-    site = ManagedCluster(fleet, wheels.build(tmp_path / "wheels"), tmp_path, "files", members=["n1"])
+    built_wheels = wheels.build(tmp_path / "wheels", for_upgrades=False)
+    site = ManagedCluster(fleet, built_wheels, tmp_path, "files", members=["n1"])
     asyncio.run(site.play("site.yml"))
     probe = "pgrep --list-full --exact raftfs && command -v raftfs"
     before = machine.run(probe).stdout

@@ -92,6 +92,7 @@ def play(
         defaults |= yaml.safe_load(path.read_text())
     wheel = folder / "raftfs-1.0-py3-none-any.whl"
     wheel.touch()
+    wheel.with_name("python.tar.gz").touch()
     here = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "raftfs_address": "192.0.2.1"}
     given = {"raftfs_cluster_id": "files", "raftfs_wheel": str(wheel), "raftfs_root_token": "raftfs_" + "a" * 43}
     groups = {"raftfs_nodes": {"hosts": hosts}, "raftfs_s3": {"hosts": dict.fromkeys(gateways)}}

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis.machine import CannotRun
-from tests.deploy.harness import fleet, wheels
+from tests.deploy.harness import fleet
 from tests.deploy.scenario.runner import PhaseSpec, log_progress
 from tests.kubernetes import phases
 from tests.kubernetes.harness import images, node, programs, sandbox, volumes
@@ -62,7 +62,6 @@ def main(arguments: Sequence[str]) -> int:
 
 def _run_groups(folder: Path, seed: int, groups: Sequence[Sequence[PhaseSpec]]) -> int:
     fleet.check_host()
-    wheels.check_python()
     for program in ("helm", "kubelet", "containerd", "openssl", "restic"):
         programs.find(program)
     if not releases.has_release(releases.PREVIOUS):

@@ -23,6 +23,7 @@ RELEASES = {
     7: "1eb2e182fe5da3667e4ebb97e8f488a08793e4cd",
     8: "d351b4c42633bf9b10a37c3d9f6fa8c138f31ce7",
     9: "3cb10b256fb966807cc7b488bed94f211db924d3",
+    10: "1d3e4d009b3c49130c2b57c93ee14cd9ec4da199",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
 PREVIOUS = max(RELEASES)

@@ -17,7 +17,6 @@ from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 
 CACHE: Final = Path("/var/cache/raftfs-deploy-test")
 SUITE: Final = os.environ.get("RAFTFS_TEST_DEBIAN", "bookworm")
-_PYTHON_BY_SUITE: Final = {"bookworm": (3, 11), "trixie": (3, 13)}
 PACKAGES: Final = (
     "ca-certificates",
     "dbus",
@@ -49,13 +48,6 @@ mkdir -p /var/log/journal /var/lib/raftfs
 systemctl --quiet mask apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer fstrim.timer
 rm -f /var/cache/apt/archives/*.deb /var/cache/apt/*.bin
 """
-
-
-def python_version() -> tuple[int, int]:
-    """Return the version of the machines' Python. Raise CannotRun for an unknown Debian suite."""
-    if SUITE not in _PYTHON_BY_SUITE:
-        raise CannotRun(f"RAFTFS_TEST_DEBIAN is {SUITE!r}: set it to one of {', '.join(_PYTHON_BY_SUITE)}")
-    return _PYTHON_BY_SUITE[SUITE]
 
 
 def ensure_rootfs() -> Path:

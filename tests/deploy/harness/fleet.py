@@ -38,7 +38,7 @@ PACKAGE_BY_PROGRAM: Final = {
 ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, "n6": 16, "r1": 31, "r2": 32, "r3": 33,
                     "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46,
                     "s1": 51, "s2": 52, "s3": 53, "w1": 61, "w2": 62, "w3": 63, "w4": 64,
-                    "a1": 71, "a2": 72, "a3": 73, "p1": 81, "p2": 82}  # fmt: skip
+                    "a1": 71, "a2": 72, "a3": 73, "p1": 81, "p2": 82, "p3": 83, "p4": 84}  # fmt: skip
 """The last octet of each machine's address. The first four match ``deploy/inventories/example-3``, and w1 to w3 match
 ``example-witness``."""
 _SUBNET: Final = "192.0.2"

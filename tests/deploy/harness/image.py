@@ -1,7 +1,7 @@
 """Builds an image from the Containerfile in ``deploy/containers``, and runs the services of a Compose file. Both use
 systemd-nspawn, because there may be no container engine.
 
-The base image is not Docker's ``python``, but a Debian of the same release with its own Python.
+The base image is not Docker's ``python``, but the machines' Debian with the Python of ``scripts/runtime.sh``.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 class ImageStage:
     """A stage of the Containerfile: its files, and the settings of its processes."""
 
-    def __init__(self, fleet: Fleet, name: str) -> None:
+    def __init__(self, fleet: Fleet, name: str, python: Path) -> None:
         self.fleet, self.name = fleet, name
         self.workdir, self.user = "/", "root"
         self.environment = {"PATH": _PATH}
@@ -43,7 +43,7 @@ class ImageStage:
             part.mkdir(parents=True)
         layers = f"lowerdir={fleet.rootfs},upperdir={upper},workdir={work}"
         subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", self.root], check=True)
-        (self.root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
+        shutil.copytree(python, self.root / "usr/local", symlinks=True, dirs_exist_ok=True)
         (self.root / "var/lib/raftfs").rmdir()  # the mount point of the fleet's data disks
 
     def command(self, name: str, options: list[str], words: list[str]) -> list[str]:
@@ -66,6 +66,8 @@ def build_wheels(folder: Path) -> None:
 
 def build(fleet: Fleet, wheels: Path) -> ImageStage:
     """Execute all steps of the Containerfile, and return the last stage. pip installs from ``wheels``."""
+    python = fleet.folder / "python"
+    subprocess.run([ROOT / "scripts/runtime.sh", python], check=True)
     stages: dict[str, ImageStage] = {}
     text = re.sub(r"^\s*#.*\n", "", (CONTAINERS_DIR / "Containerfile").read_text(), flags=re.MULTILINE)
     for line in filter(None, text.replace("\\\n", " ").splitlines()):
@@ -73,7 +75,7 @@ def build(fleet: Fleet, wheels: Path) -> ImageStage:
         match step:
             case "FROM":
                 name = rest.partition(" AS ")[2] or "last"
-                image = stages[name] = ImageStage(fleet, name)
+                image = stages[name] = ImageStage(fleet, name, python)
             case "RUN":
                 offline = [f"--bind-ro={wheels}:/wheels", "--setenv=PIP_NO_INDEX=1", "--setenv=PIP_FIND_LINKS=/wheels"]
                 words = ["/bin/sh", "-c", rest]

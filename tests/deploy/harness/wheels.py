@@ -1,7 +1,8 @@
-"""The wheels that the machines install: raftfs from this checkout, two derived releases, and their dependencies."""
+"""What the machines install: raftfs from this checkout, two derived releases, their dependencies and their Python."""
 
 from __future__ import annotations
 
+import gzip
 import shutil
 import subprocess
 import sys
@@ -21,7 +22,7 @@ FIRST_VERSION: Final = raftfs.__version__
 BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
 PREVIOUS_SOURCE: Final = "previous-release"
-_CONSTRAINTS: Final = f"--constraint={ROOT}/deploy/roles/raftfs/files/constraints.txt"
+PYTHON_ARCHIVE: Final = "python.tar.gz"
 _BUILD_S_MAX: Final = 600.0
 
 
@@ -35,7 +36,7 @@ BAD_EDITS: Final[Sequence[SourceEdit]] = [
 class Wheels:
     """``first`` is this checkout. ``second`` is the next release of the upgrade tests, with a newer format and a
     feature that needs it. ``bad`` does not start. ``wheelhouse`` holds all dependencies. ``second`` and ``bad`` are
-    None in a run without upgrades."""
+    None in a run without upgrades. Each wheel has a Python beside it; that of ``second`` counts as another one."""
 
     first: Path
     second: Path | None
@@ -43,41 +44,39 @@ class Wheels:
     wheelhouse: Path
 
 
-def check_python() -> None:
-    """Raise CannotRun unless this Python has the machines' version, because some wheels contain compiled code."""
-    if sys.version_info[:2] != base_system.python_version():
-        required = ".".join(map(str, base_system.python_version()))
-        raise CannotRun(
-            f"the machines have Python {required}, and wheels for it are made with it: make PYTHON=python{required}"
-        )
-
-
 def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
     """Build the wheels. Raise CannotRun if that is impossible here."""
     wheelhouse = folder / "wheelhouse"
-    first = _build_wheel(ROOT, wheelhouse, _CONSTRAINTS)  # as docs/operations/first-cluster.md says
+    _run(str(ROOT / "scripts/wheels.sh"), str(wheelhouse))  # as `make wheels` does
+    (first,) = wheelhouse.glob("raftfs-*.whl")
     if not for_upgrades:
         return Wheels(first=first, second=None, bad=None, wheelhouse=wheelhouse)
-    return Wheels(
-        first=first,
-        second=_build_derived(folder / "second", SECOND_VERSION, NEXT_EDITS),
-        bad=_build_derived(folder / "bad", BAD_VERSION, BAD_EDITS),
-        wheelhouse=wheelhouse,
-    )
+    second = _build_derived(folder / "second", SECOND_VERSION, NEXT_EDITS)
+    bad = _build_derived(folder / "bad", BAD_VERSION, BAD_EDITS)
+    for wheel in (second, bad):
+        shutil.copy(wheelhouse / PYTHON_ARCHIVE, wheel.parent)
+    with second.with_name(PYTHON_ARCHIVE).open("ab") as archive:
+        archive.write(gzip.compress(b""))  # the same files, with another digest
+    return Wheels(first=first, second=second, bad=bad, wheelhouse=wheelhouse)
+
+
+def copy_release(wheel: Path, folder: Path) -> Path:
+    """Copy a wheel and its Python into a new directory, and return the wheel's copy."""
+    folder.mkdir()
+    shutil.copy(wheel.with_name(PYTHON_ARCHIVE), folder)
+    return Path(shutil.copy(wheel, folder))
 
 
 def build_previous(source: Path) -> None:
-    """Extract the previous release into ``source``, and build its wheelhouse in ``deploy/wheels``."""
+    """Extract the previous release into ``source``, and build ``deploy/wheels`` there for Debian's Python."""
     if not has_release(PREVIOUS):
         raise CannotRun("the history of this clone lacks the previous release: git fetch --unshallow")
+    python = Path("/usr/bin", (base_system.ensure_rootfs() / "usr/bin/python3").readlink())
+    if not python.exists():
+        raise CannotRun(f"the wheels of the previous release need the machines' Python, but {python} is missing here")
     extract_files(PREVIOUS, source)
-    _build_wheel(source, source / "deploy/wheels", f"--constraint={source}/deploy/roles/raftfs/files/constraints.txt")
-
-
-def download_for(python: str, built: Wheels, folder: Path) -> None:
-    """Create a wheelhouse for another version of Python."""
-    options = [f"--python-version={python}", "--only-binary=:all:", f"--find-links={built.wheelhouse}", _CONSTRAINTS]
-    _pip("download", *options, f"--dest={folder}", str(built.first))
+    constraints = f"--constraint={source}/deploy/roles/raftfs/files/constraints.txt"
+    _build_wheel(source, source / "deploy/wheels", constraints, python=str(python))
 
 
 def _build_derived(folder: Path, version: str, edits: Sequence[SourceEdit]) -> Path:
@@ -91,14 +90,14 @@ def _build_derived(folder: Path, version: str, edits: Sequence[SourceEdit]) -> P
     return _build_wheel(source, folder, "--no-deps")
 
 
-def _build_wheel(source: Path, folder: Path, *options: str) -> Path:
-    _pip("wheel", "--use-pep517", *options, "--wheel-dir", str(folder), str(source))
+def _build_wheel(source: Path, folder: Path, *options: str, python: str = sys.executable) -> Path:
+    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "--python", python]
+    _run(*pip, "wheel", *options, "--wheel-dir", str(folder), str(source))
     (found,) = folder.glob("raftfs-*.whl")
     return found
 
 
-def _pip(*arguments: str) -> None:
-    command = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", *arguments]
+def _run(*command: str) -> None:
     done = subprocess.run(command, capture_output=True, text=True, timeout=_BUILD_S_MAX, check=False)
     if done.returncode:
         raise CannotRun(f"{' '.join(command)}: {done.stderr.strip()}")

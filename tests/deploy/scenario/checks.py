@@ -42,6 +42,12 @@ async def expect_restarted(site: ManagedCluster, before: Mapping[str, str], expe
         raise CheckFailed(f"{sorted(restarted)} were restarted, instead of {sorted(expected)}")
 
 
+async def node_python(site: ManagedCluster, host: str) -> str:
+    """Return the directory in which the interpreter of a running node is installed, such as /usr."""
+    program = await site.run(host, "readlink /proc/$(systemctl show --property=MainPID --value raftfs-node)/exe")
+    return program.rpartition("/bin/")[0]
+
+
 async def expect_current_certificates(site: ManagedCluster) -> None:
     """Each running server presents the certificate that the controller has for it."""
     servers = [(host, host, CLIENT_PORT) for host in site.members if site.machine(host).is_on]

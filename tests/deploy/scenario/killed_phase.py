@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-import shutil
 import zipfile
 from pathlib import Path
 from typing import Final
 
 from tests.deploy.harness.controller import KillPoint
+from tests.deploy.harness.wheels import copy_release
 from tests.deploy.scenario import checks
 from tests.deploy.scenario.runner import CheckFailed, Scenario, log_progress
 
@@ -49,7 +49,7 @@ async def _kill_and_repeat(trial: Scenario, playbook: str, dice: random.Random) 
 
 
 def _another_build(wheel: Path, folder: Path) -> Path:
-    copy = Path(shutil.copy(wheel, folder))
+    copy = copy_release(wheel, folder / "another-build")
     with zipfile.ZipFile(copy, "a") as archive:
         archive.comment = b"another build"
     return copy

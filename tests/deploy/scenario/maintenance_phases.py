@@ -1,17 +1,15 @@
-"""Phases of the deploy test: maintenance with a dead machine, a wrong setting, reboots, and a new Debian."""
+"""Phases of the deploy test: maintenance with a dead machine, a wrong setting, and reboots."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import Final
 
-from tests.deploy.harness import base_system, next_debian
 from tests.deploy.scenario import checks
 from tests.deploy.scenario.backup_phases import expect_output
 from tests.deploy.scenario.interfaces import use_all_interfaces
-from tests.deploy.scenario.runner import CheckFailed, Scenario, log_progress
+from tests.deploy.scenario.runner import CheckFailed, Scenario
 
-_UPGRADE_S_MAX: Final = 1200.0
 _FOREIGN_ADDRESS: Final = "192.0.2.250:7401"
 
 
@@ -84,27 +82,3 @@ async def rolling_reboot(trial: Scenario) -> None:
     if sorted(rebooted) != sorted(hosts):
         raise CheckFailed(f"the machines that rebooted are {rebooted}")
     await use_all_interfaces(trial, "rebooted")
-
-
-async def distribution_upgrade(trial: Scenario) -> None:
-    """apt upgrades one member to the next Debian, whose Python cannot run the release. site.yml rebuilds it."""
-    if base_system.SUITE == next_debian.SUITE:
-        log_progress("NOT TRIED: a distribution upgrade. The machines already have the newest Debian")
-        return
-    site = trial.site
-    name = site.members[0]
-    machine = site.machine(name)
-    downloads = trial.folder / next_debian.SUITE
-    command = await asyncio.to_thread(next_debian.prepare_upgrade, downloads, machine.root)
-    upgraded = await asyncio.to_thread(machine.run, command, check=False, timeout_s=_UPGRADE_S_MAX)
-    if upgraded.returncode:
-        raise CheckFailed(f"apt failed: {upgraded.stdout[-2000:]}{upgraded.stderr[-2000:]}")
-    await asyncio.to_thread(machine.shut_down)
-    await asyncio.to_thread(trial.fleet.boot, [machine.name])
-    await site.run(name, f"grep {next_debian.SUITE} /etc/os-release && ! raftfs --version")
-    before = await checks.invocations(site)
-    lacking = await site.play("site.yml", "--limit", name, must_fail=True)
-    expect_output(lacking, f"must have the wheels of all dependencies for Python {next_debian.PYTHON}")
-    await site.play("site.yml", hosts={name: {"raftfs_wheelhouse": str(downloads / "wheelhouse")}})
-    await checks.expect_restarted(site, before, {f"node on {name}"})
-    await site.wait_healthy()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
+import shutil
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -20,6 +21,7 @@ from tests.deploy.scenario import (
     off_site_phase,
     placement_phase,
     previous_release_phase,
+    python_phase,
     secrets_phases,
     sign_in_phase,
     standby_phase,
@@ -57,6 +59,8 @@ async def invalid_inventories(trial: Scenario) -> None:
         ({"raftfs_address": _UNREACHABLE}, "cannot reach"),
         ({"ansible_python_interpreter": f"{_SKEWED}/python3"}, "s apart"),
         ({"raftfs_python": "/opt/python3"}, "/opt/python3 was not found on n2"),
+        ({"raftfs_python": "/usr/bin/python3"}, "but raftfs_wheel needs 3.15 or later"),
+        ({"raftfs_wheel": shutil.copy(trial.wheels.first, trial.folder)}, "python.tar.gz is missing"),
         ({"raftfs_data_mount": "/srv"}, "nothing is mounted at /srv"),
         ({"raftfs_data_dir": "/srv/raftfs"}, "/srv/raftfs is not under that mount point"),
         ({"raftfs_node_settings": {"log_levle": "INFO"}}, "did you mean log_level"),
@@ -229,6 +233,7 @@ STEPS: Final = (
     PhaseSpec("again", "second run", second_run),
     PhaseSpec("check", "--check on machines that serve", dry_run_after_deploy),
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
+    PhaseSpec("python", "the shipped Python, and a host's own", python_phase.shipped_and_own_python),
     PhaseSpec("stolen", "stolen credentials, revoked and replaced", secrets_phases.stolen_credentials),
     PhaseSpec("colleague", "a second controller, with the collection", secrets_phases.second_controller),
     PhaseSpec("secrets", "lost secrets, and a stale copy", secrets_phases.lost_secrets),
@@ -293,7 +298,6 @@ STEPS: Final = (
         is_concurrent=True,
     ),
     PhaseSpec("rotate", "rotation of all certificates, with a new CA", rotate_certificates),
-    PhaseSpec("debian", "upgrade of one member to Debian 13", maintenance_phases.distribution_upgrade),
     PhaseSpec("doctor", "doctor", doctor, ("backup",)),
 )
 

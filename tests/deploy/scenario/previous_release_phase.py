@@ -1,12 +1,14 @@
 """A phase of the deploy test: a separate cluster that the previous release's own playbooks have installed.
 
-One machine is the only member, with a frontend, an S3 gateway and backups. The other has a private WebDAV gateway.
+It runs on Debian's Python. One of its three members also has a frontend, an S3 gateway and backups. A fourth machine
+has a private WebDAV gateway. The cluster has its own clients, and its own history.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,17 +19,19 @@ from tests.deploy.harness.fleet import DATA
 from tests.deploy.harness.managed_cluster import ManagedCluster
 from tests.deploy.scenario import checks
 from tests.deploy.scenario.backup_phases import expect_output
-from tests.deploy.scenario.runner import CheckFailed, Scenario
+from tests.deploy.scenario.runner import CheckFailed, DeployReport, PhaseRunner, PhaseSpec, Scenario, log_progress
+from tests.deploy.scenario.upgrade_phases import expect_upgrade_order
 from tests.support.releases import PREVIOUS
 
-_MEMBER: Final = "p1"
-_APPLICATION: Final = "p2"
+_MEMBERS: Final = ("p1", "p2", "p3")
+_MEMBER: Final = _MEMBERS[0]
+_APPLICATION: Final = "p4"
 _HOSTS_BY_GROUP: Final = {
-    "raftfs_nodes": _MEMBER,
-    "raftfs_frontends": _MEMBER,
-    "raftfs_s3": _MEMBER,
-    "raftfs_backups": _MEMBER,
-    "raftfs_webdav": _APPLICATION,
+    "raftfs_nodes": _MEMBERS,
+    "raftfs_frontends": [_MEMBER],
+    "raftfs_s3": [_MEMBER],
+    "raftfs_backups": [_MEMBER],
+    "raftfs_webdav": [_APPLICATION],
 }
 _DATA_DIR: Final = f"{DATA}/node"
 _INSTALLED: Final = f"/etc/raftfs /etc/systemd/system/raftfs-* /opt/raftfs /var/backups/raftfs {_DATA_DIR}"
@@ -36,42 +40,57 @@ _HAS_NEW_FORMAT: Final = FORMAT_VERSION > PREVIOUS
 
 async def upgrade_from_previous_release(trial: Scenario) -> None:
     """The manual's upgrade keeps the data, opens no address or file to anyone new, and says when it is irreversible."""
-    await asyncio.to_thread(trial.fleet.boot, [_MEMBER, _APPLICATION])
+    await asyncio.to_thread(trial.fleet.boot, [*_MEMBERS, _APPLICATION])
     upgrade = _Upgrade(trial)
-    previous_wheel = await upgrade.install_previous()
-    await upgrade.upgrade_with_postponed_switch()
-    await upgrade.use_roles_alone()
-    await upgrade.complete_switch()
+    steps = [
+        PhaseSpec("install", "previous: installation with its own playbooks", _Upgrade.install_previous),
+        PhaseSpec("upgrade", "previous: rolling upgrade", _Upgrade.upgrade_with_postponed_switch),
+        PhaseSpec("downgrade", "previous: rollback, and upgrade again", _Upgrade.roll_back_and_forward),
+        PhaseSpec("roles", "previous: the roles alone", _Upgrade.use_roles_alone),
+        PhaseSpec("switch", "previous: switch of the data format", _Upgrade.complete_switch),
+    ]
+    report = await upgrade.run(steps)
+    if not report.passed:
+        raise CheckFailed(report.text())
+    log_progress(f"previous: the history is linearizable; operations: {report.outcomes}")
     if _HAS_NEW_FORMAT:
-        await upgrade.attempt_downgrade(previous_wheel)
+        await upgrade.attempt_downgrade()
     await upgrade.check_sandbox()
     await upgrade.uninstall()
-    for name in (_MEMBER, _APPLICATION):  # no later phase uses these machines, and CPU is scarce
+    for name in (*_MEMBERS, _APPLICATION):  # no later phase uses these machines, and CPU is scarce
         await asyncio.to_thread(trial.fleet.machines[name].cut_power)
 
 
-class _Upgrade:
+class _Upgrade(PhaseRunner):
     """The steps of the phase, in order."""
 
     def __init__(self, trial: Scenario) -> None:
-        self._trial = trial
-        self._folder = trial.folder / "previous"
-        self._site = ManagedCluster(trial.fleet, trial.wheels, self._folder, "previous", members=[_MEMBER])
-        self._site.assign(_APPLICATION, _APPLICATION)
+        super().__init__(trial.folder / "previous", DeployReport(trial.report.seed))
+        self._fleet = trial.fleet
+        self._site = ManagedCluster(trial.fleet, trial.wheels, self.folder, "previous", members=_MEMBERS)
+        self._site.machine_names[_APPLICATION] = _APPLICATION
         self._site.variables["raftfs_data_dir"] = _DATA_DIR
         self._site.variables |= {f"raftfs_{server}_workers": 1 for server in ("frontend", "s3", "webdav")}
-        self._hosts = {name: {"ansible_host": self._site.machine(name).address} for name in (_MEMBER, _APPLICATION)}
+        self._hosts = {name: {"ansible_host": self._site.machine(name).address} for name in (*_MEMBERS, _APPLICATION)}
         self._hosts[_APPLICATION]["raftfs_address"] = "127.0.0.1"
         self._controllers: dict[Path, AnsibleController] = {}
+        self._previous_deploy = trial.folder / wheels.PREVIOUS_SOURCE / "deploy"
+        (wheel,) = self._previous_deploy.glob("wheels/raftfs-*.whl")
+        self._previous = {
+            "raftfs_wheel": str(wheel),
+            "raftfs_wheelhouse": str(wheel.parent),
+            "raftfs_python": "/usr/bin/python3",
+        }
+        self._previous_environments: dict[str, str] = {}
 
-    async def install_previous(self) -> Path:
-        source = self._trial.folder / wheels.PREVIOUS_SOURCE
-        (wheel,) = source.glob("deploy/wheels/raftfs-*.whl")
-        release = {"raftfs_wheel": str(wheel), "raftfs_wheelhouse": str(wheel.parent)}
-        await self._play("site.yml", project=source / "deploy", **release)
+    async def install_previous(self) -> None:
+        await self._play("site.yml", project=self._previous_deploy, **self._previous)
+        await self._expect_python("/usr")
+        self._previous_environments = await self._environments()
         async with self._site.connect() as client:
             await client.write("/file", b"from the previous release")
-        return wheel
+        await self.start_clients(self._site.cluster, self._site.connect)
+        await self.wait_for_writes()
 
     async def upgrade_with_postponed_switch(self) -> None:
         listeners = await self._listeners()
@@ -79,21 +98,29 @@ class _Upgrade:
         dry_run = await self._play("rolling_upgrade.yml", "--check")
         expect_output(dry_run, "IRREVERSIBLE" if _HAS_NEW_FORMAT else "keeps data format")
         self._site.variables["raftfs_node_settings"]["auto_switch"] = False
-        result = await self._play("rolling_upgrade.yml")
+        result = await self._roll()
+        await self._expect_python("/opt/raftfs/python/*")
         for text in ("IRREVERSIBLE", "Could not match supplied host pattern"):
             if text in result.output:
                 raise CheckFailed(f"the upgrade printed {text!r}")
-        # The playbooks of 0.5 exposed the private gateway.
-        listeners[_APPLICATION] = {one.replace("0.0.0.0:7420", "127.0.0.1:7420") for one in listeners[_APPLICATION]}
         if (found := await self._listeners()) != listeners:
             raise CheckFailed(f"the machines listen on {found}, instead of {listeners}")
         for path, now in (await self._permissions()).items():
             if permissions.get(path, now) != now:
                 raise CheckFailed(f"{path} had the permissions {permissions[path]}, and has {now}")
 
+    async def roll_back_and_forward(self) -> None:
+        """The manual's downgrade returns to the environments that the previous release's playbooks have built."""
+        await self._roll(**self._previous)
+        await self._expect_python("/usr")
+        if (found := await self._environments()) != self._previous_environments:
+            raise CheckFailed(f"the machines use {found}, instead of {self._previous_environments}")
+        await self._roll()
+        await self._expect_python("/opt/raftfs/python/*")
+
     async def use_roles_alone(self) -> None:
         """A site's play, whose ansible.cfg names none of the plugins, repairs a file of each role."""
-        project = self._folder / "roles"
+        project = self.folder / "roles"
         project.mkdir()
         (project / "ansible.cfg").write_text(f"[defaults]\nroles_path = {DEPLOY}/roles\npipelining = True\n")
         files = {"raftfs_tls": "tls/node.key", "raftfs": "node.toml", "raftfs_frontend": "frontend.toml"}
@@ -117,7 +144,7 @@ class _Upgrade:
         result = await self._play("site.yml")
         if _HAS_NEW_FORMAT:
             expect_output(result, "IRREVERSIBLE")
-        await self._trial.wait_until("the new data format", lambda: self._has_format(FORMAT_VERSION))
+        await self.wait_until("the new data format", lambda: self._has_format(FORMAT_VERSION))
         await self._fetch("https://127.0.0.1:7410/readyz")
         if (found := {one for one in (await self._listeners())[_MEMBER] if ":7410" in one}) != {"127.0.0.1:7410"}:
             raise CheckFailed(f"the S3 gateway listens on {found}")
@@ -125,8 +152,8 @@ class _Upgrade:
             if await client.read("/file") != b"from the previous release":
                 raise CheckFailed("the upgrade changed a file")
 
-    async def attempt_downgrade(self, wheel: Path) -> None:
-        result = await self._play("rolling_upgrade.yml", must_fail=True, raftfs_wheel=str(wheel))
+    async def attempt_downgrade(self) -> None:
+        result = await self._play("rolling_upgrade.yml", must_fail=True, **self._previous)
         checks.expect_rejected(result, "a downgrade after the switch", "a downgrade is impossible")
 
     async def check_sandbox(self) -> None:
@@ -152,6 +179,23 @@ class _Upgrade:
             if found := await self._site.run(name, leftovers):
                 raise CheckFailed(f"after the uninstallation, {name} still has {found}")
 
+    async def _roll(self, **extra: Any) -> PlaybookResult:
+        leader = await self.leader()
+        result = await self._play("rolling_upgrade.yml", **extra)
+        expect_upgrade_order(result, _MEMBERS, leader)
+        await self.wait_for_writes()
+        return result
+
+    async def _expect_python(self, pattern: str) -> None:
+        for name in _MEMBERS:
+            if not fnmatch(found := await checks.node_python(self._site, name), pattern):
+                raise CheckFailed(f"{name} runs on the Python in {found}, instead of {pattern}")
+
+    async def _environments(self) -> dict[str, str]:
+        """Return the path of each machine's active environment, and the time at which it was built."""
+        command = "stat --format='%n %y' $(readlink /opt/raftfs/current)/wheel.sha256"
+        return {name: await self._site.run(name, command) for name in self._hosts}
+
     async def _expect_data_hidden(self) -> None:
         for name, service in ((_MEMBER, "frontend"), (_MEMBER, "s3"), (_APPLICATION, "webdav")):
             await self._site.run(name, _in_sandbox(service, f"test ! -e {_DATA_DIR}/node.json"))
@@ -160,9 +204,9 @@ class _Upgrade:
         self, playbook: str, *options: str, project: Path = DEPLOY, must_fail: bool = False, **extra: Any
     ) -> PlaybookResult:
         if project not in self._controllers:
-            logs = self._folder / f"playbooks/{len(self._controllers) + 1}"
-            self._controllers[project] = AnsibleController(self._trial.fleet, logs, project)
-        groups = {group: {name: self._hosts[name]} for group, name in _HOSTS_BY_GROUP.items()}
+            logs = self.folder / f"playbooks/{len(self._controllers) + 1}"
+            self._controllers[project] = AnsibleController(self._fleet, logs, project)
+        groups = {group: {name: self._hosts[name] for name in names} for group, names in _HOSTS_BY_GROUP.items()}
         result = await self._controllers[project].play(
             playbook, groups, self._site.variables, *options, extra=extra, must_fail=must_fail
         )

@@ -17,7 +17,7 @@ from raftfs.fault_injection.checkers import history
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.fleet import Fleet
 from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, SETTLE_S_MAX, CheckFailed, ManagedCluster
-from tests.deploy.harness.wheels import Wheels
+from tests.deploy.harness.wheels import Wheels, copy_release
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
 from tests.deploy.scenario.traffic import ClusterEndpoints, Interruption, Traffic
@@ -123,8 +123,7 @@ def _copy_example(name: str, deploy: Path, wheels: Wheels) -> Path:
     certificates and tokens next to it."""
     where = deploy / "inventories" / name
     shutil.copytree(DEPLOY / "inventories" / name, where, ignore=shutil.ignore_patterns("pki", ".pki"))
-    (deploy / "wheels").mkdir()
-    shutil.copy(wheels.first, deploy / "wheels")
+    copy_release(wheels.first, deploy / "wheels")
     return where
 
 

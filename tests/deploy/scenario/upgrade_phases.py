@@ -10,6 +10,7 @@ from raftfs.common.disk.fsync import FSYNC_FAILED_EXIT
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.deploy.harness.controller import PlaybookResult
 from tests.deploy.harness.wheels import BAD_VERSION, FIRST_VERSION, SECOND_VERSION
+from tests.deploy.scenario import checks
 from tests.deploy.scenario.runner import CheckFailed, Scenario
 from tests.support.next_release import NEXT_FORMAT
 
@@ -37,12 +38,16 @@ async def broken_upgrade(trial: Scenario) -> None:
 
 async def upgrade(trial: Scenario) -> None:
     """Upgrade one member at a time, the leader last and after a leadership transfer. The last restart switches the data
-    format."""
+    format. The release brings another Python, and the previous one stays for a downgrade."""
     await wait_for_format(trial, FORMAT_VERSION)
     trial.site.variables["raftfs_wheel"] = str(trial.wheels.second)
     leader = await trial.leader()
+    previous_python = await checks.node_python(trial.site, leader)
     expect_upgrade_order(await trial.site.play("rolling_upgrade.yml"), trial.site.members, leader)
     await _expect_release(trial, SECOND_VERSION)
+    if await checks.node_python(trial.site, leader) == previous_python:
+        raise CheckFailed(f"{leader} still runs on {previous_python}")
+    await trial.site.run(leader, f"{previous_python}/bin/python3 --version")
     await wait_for_format(trial, NEXT_FORMAT)
     await trial.wait_for_writes()
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import raftfs
-from tests.deploy.harness import base_system, image
+from tests.deploy.harness import image
 from tests.deploy.harness.fleet import Fleet
 from tests.kubernetes.harness import programs
 from tests.support import releases
@@ -24,8 +24,8 @@ TAG: Final = raftfs.__version__
 """The tag that the chart uses by default."""
 RESTIC: Final = "localhost/restic:test"
 NEXT_TAG: Final = "next"
-PREVIOUS_TAG: Final = releases.released_formats()[releases.PREVIOUS]
-"""The tag that the chart of the last release uses by default."""
+PREVIOUS_TAG: Final = "previous"
+"""Not the version of the last release, which this checkout has too until its own release."""
 _OPAQUE: Final = ".wh..wh..opq"
 """In a layer, this file hides what lower layers have in its directory."""
 _MEDIA_TYPE: Final = "application/vnd.oci.image.{}"
@@ -116,7 +116,7 @@ def add_release(archive: ImageArchive, tag: str, packages: Path, base: Image) ->
     """Add an image in which the Python packages in the directory ``packages`` replace those of ``base``."""
     with tempfile.TemporaryDirectory() as root:
         Path(root).chmod(0o755)
-        target = Path(root, "opt/raftfs/lib/python{}.{}/site-packages".format(*base_system.python_version()))
+        target = Path(root, "opt/raftfs/lib/python{}.{}/site-packages".format(*sys.version_info))
         shutil.copytree(packages, target)
         subprocess.run([sys.executable, "-m", "compileall", "-q", "-s", root, "-p", "/", target], check=True)
         for package in list(target.iterdir()):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Final
 
@@ -46,6 +47,8 @@ async def _install(scenario: KubernetesScenario) -> None:
     release, clone = scenario.release, scenario.folder / "previous-clone"
     releases.extract_files(releases.PREVIOUS, clone, "deploy", _PAGE)
     code = releases.extract_release(releases.PREVIOUS, clone / "code")
+    chart = clone / "deploy/helm/raftfs/Chart.yaml"
+    chart.write_text(re.sub(r"(?m)^appVersion: .*", f"appVersion: {images.PREVIOUS_TAG}", chart.read_text()))
     _use_chart_of(clone, scenario.folder)
     release.set(_VALUES)
     await scenario.kubernetes.enforce("privileged")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+import raftfs
 from raftfs.compatibility.client_only import SERVER_PACKAGES
 from raftfs.testing import LocalCluster
 from tests.support import releases
@@ -112,8 +113,9 @@ def extract_source(format: int, folder: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source of the last release."""
-    return extract_source(releases.PREVIOUS, tmp_path_factory.mktemp("released"))
+    """The source of the last release with another version number, which this checkout gets only when it is released."""
+    format = max(format for format, name in releases.released_formats().items() if name != raftfs.__version__)
+    return extract_source(format, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture(scope="module")

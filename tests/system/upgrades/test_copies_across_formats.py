@@ -17,7 +17,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 from tests.support.clusters import wait_until
-from tests.support.releases import PREVIOUS, extract_release
+from tests.support.releases import extract_release
 
 SECRET = "the application's secret"
 POLICY = json.dumps({"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::photos/*"}]})
@@ -67,8 +67,8 @@ def run(program: Sequence[str], *words: object) -> str:
 @pytest.mark.parametrize("releases", ["new-old-old", "old-new-new", "new-new-old", "old-old-new"])
 def test_application_reads_its_version_from_a_copy(releases: str, method: str, tmp_path: Path) -> None:
     """``releases``: those of the source, of the command that copies, and of the target."""
-    programs = {"old": extract_release(PREVIOUS, tmp_path / "old").program, "new": raftfs_command()}
-    formats = {"old": PREVIOUS, "new": FORMAT_VERSION}
+    formats = {"old": FORMAT_VERSION - 1, "new": FORMAT_VERSION}
+    programs = {"old": extract_release(formats["old"], tmp_path / "old").program, "new": raftfs_command()}
     first, copier, second = releases.split("-")
     command = programs[copier]
     with (

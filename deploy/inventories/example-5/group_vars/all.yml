@@ -4,12 +4,11 @@
 # A unique name for the cluster. It cannot be changed later.
 raftfs_cluster_id: files
 
-# The raftfs release to install. Build the wheel in the repository with
-# `pip wheel --use-pep517 --constraint deploy/roles/raftfs/files/constraints.txt --wheel-dir deploy/wheels .`
+# The raftfs release to install. In the repository, `make wheels` builds it, and the hosts' Python beside it.
 raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
 
 # For hosts without access to a package index: a directory with the wheels of all dependencies. The same command builds
-# them; run it with the Python version of the hosts. By default, each host downloads them from its package index.
+# them. By default, each host downloads them from its package index.
 # raftfs_wheelhouse: "{{ inventory_dir }}/../../wheels"
 
 # The mount point of a dedicated data disk. The node does not start until the disk is mounted.

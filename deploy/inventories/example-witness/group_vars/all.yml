@@ -4,8 +4,7 @@
 # A unique name for the cluster. It cannot be changed later.
 raftfs_cluster_id: files
 
-# The raftfs release to install. Build the wheel in the repository with
-# `pip wheel --use-pep517 --constraint deploy/roles/raftfs/files/constraints.txt --wheel-dir deploy/wheels .`
+# The raftfs release to install. In the repository, `make wheels` builds it, and the hosts' Python beside it.
 raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
 
 # The mount point of a dedicated data disk or partition. Give the witness one, too: a long outage fills its disk.

@@ -84,6 +84,14 @@
     quiet: true
   run_once: true
 
+- name: Require a Python for the host
+  ansible.builtin.assert:
+    that: raftfs_python != '' or raftfs_python_archive is file
+    fail_msg: >-
+      {{ raftfs_python_archive }} is missing. Run `make wheels`, which builds the hosts' Python beside the wheel, or set
+      raftfs_python to a Python that {{ inventory_hostname }} already has.
+    quiet: true
+
 - name: Check that the wheelhouse exists
   ansible.builtin.assert:
     that: raftfs_wheelhouse == '' or raftfs_wheelhouse is directory

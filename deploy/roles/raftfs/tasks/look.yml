@@ -18,7 +18,7 @@
     root: "{{ raftfs_root }}"
     release: "{{ raftfs_release }}"
     wheel: "{{ raftfs_wheel_sha256 }}"
-    python: "{{ raftfs_python }}"
+    python: "{{ raftfs_python or raftfs_python_archive | raftfs_shipped_python(raftfs_root) }}"
     config: "{{ raftfs_etc }}/node.toml"
     data_dir: "{{ raftfs_data_dir }}"
     data_mount: "{{ raftfs_data_mount if 'raftfs_nodes' in group_names else '' }}"
