@@ -156,6 +156,8 @@ def render_callable(call: Callable[..., Any], name: str) -> str:
     """Return a callable's signature and docstring, with links to the models that the signature mentions."""
     signature = _format_signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
+    if start == "async def":  # a plain function that is marked as a coroutine function returns the coroutine
+        signature = re.sub(r"-> Coroutine\[Any, Any, (.+)\]$", r"-> \1", signature)
     mentioned = set(re.findall(r"\w+", signature))
     models = [link(each, OBJECTS_PAGE) for each in _api_objects() if each in mentioned]
     if "Progress" in mentioned:

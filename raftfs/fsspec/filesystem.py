@@ -62,6 +62,7 @@ from raftfs.fsspec import call_options, replacement, urls
 from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, parking_at_exit, sync
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
+from raftfs.fsspec.private_names import require_names
 from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
 from raftfs.fsspec.urls import SCHEME
 from raftfs.models import Entry
@@ -73,6 +74,10 @@ _FSSPEC_OPTIONS: Final = frozenset(
     ("asynchronous", "loop", "batch_size", "use_listings_cache", "listings_expiry_time", "max_paths")
 )
 _CLIENT_OPTIONS: Final = frozenset(field.name for field in dataclasses.fields(Options)) - {"endpoints"}
+
+# Without the first two, fsspec would take filesystems of different clusters or revisions for the same one. Without the
+# third, it would ignore the host of a URL.
+require_names(AsyncFileSystem, "_extra_tokenize_attributes", "_fs_token", "_get_kwargs_from_urls", "_strip_protocol")
 
 
 class _EnvironmentValuesDescriptor:
@@ -115,7 +120,6 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     mirror_sync_methods = False  # see add_blocking_methods
     _extra_tokenize_attributes = ("_environment",)
     _environment = _EnvironmentValuesDescriptor()
-    _pid: int
     _view_read_options: Mapping[str, Any] = {}  # these two are only set in a ``_view``
     _view_lease: HeldLease | None = None
 
@@ -135,6 +139,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if not options.get("asynchronous") and options.get("loop") is None:
             options["loop"] = background_loop()
         super().__init__(**options)
+        self._blocking_loop: asyncio.AbstractEventLoop | None = None if self.asynchronous else options["loop"]
+        self._loop_pid = os.getpid()
         self.host = host
         _reject_both_revision_and_time(revision, at)
         self._created_at = datetime.now().astimezone()  # "1h" counts from now, not from the first read
@@ -149,9 +155,11 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         else:
             settings["endpoints"] = endpoints
         self.client = AsyncClient(**settings)
+        self._client_for_other_loop = AsyncClient(**settings)  # it connects only if it is used
         # fsspec calls this on the class too, so it cannot be an instance method.
         self._strip_protocol = partial(_strip_own_url, type(self), host, self.client.options)  # type: ignore[method-assign]
         Finalizer(self, self.client.let_go)
+        Finalizer(self, self._client_for_other_loop.let_go)
         add_blocking_methods(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -185,6 +193,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             options.pop("at", None)
             self._client_owner = type(self)(**options)
             self.client = self._client_owner.client
+            self._client_for_other_loop = self._client_owner._client_for_other_loop
 
     @property
     def _fs_token(self) -> str:
@@ -195,11 +204,20 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop | None:
-        """fsspec's event loop, which runs in its own thread. A forked child gets a new loop and new connections."""
-        if self._pid != os.getpid():
-            self._loop = None if self.asynchronous else background_loop()
-            self._pid = os.getpid()
-        return self._loop
+        """The event loop of the blocking methods, which runs in its own thread. A forked child gets a new loop and new
+        connections."""
+        if self._loop_pid != os.getpid():
+            self._blocking_loop = None if self.asynchronous else background_loop()
+            self._loop_pid = os.getpid()
+        return self._blocking_loop
+
+    @property
+    def _client(self) -> AsyncClient:
+        """The client for the running coroutine. A client belongs to one loop, but wrappers such as ``generic`` and
+        ``reference`` await the coroutines of a blocking filesystem on fsspec's loop."""
+        if self.asynchronous or asyncio.get_running_loop() is self.loop:
+            return self.client
+        return self._client_for_other_loop
 
     # Transactions: fsspec has one flag per filesystem, but here a transaction belongs to the thread that started it
 
@@ -229,7 +247,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if running is not None:
             getattr(running.changes, call)(*arguments, **running.take_options(options))
         else:
-            await getattr(self.client, call)(*arguments, **options)
+            await getattr(self._client, call)(*arguments, **options)
 
     # Options
 
@@ -256,7 +274,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     def _hold_sources(self, sources: Any) -> ReadHolds:
         """Hold what a view reads from these paths or patterns, if it reads at a fixed revision."""
-        holds = self.client._new_holds()
+        holds = self._client._new_holds()
         revision = self._view_read_options["revision"]
         if revision is None or isinstance(sources, Iterator):  # the call itself must consume an iterator
             return holds
@@ -290,10 +308,10 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _revision_of_time_or_snapshot(self, at: Moment, now: datetime) -> StoreRevision:
         """Unlike the client, prefer a snapshot that is named like a duration, as every release has."""
         if isinstance(at, str) and may_be_snapshot_name(at):
-            revision = await find_snapshot_revision(self.client, at, None)
+            revision = await find_snapshot_revision(self._client, at, None)
             if revision is not None:
                 return revision
-        return await History(self.client).revision_at(to_past_datetime(at, now))
+        return await History(self._client).revision_at(to_past_datetime(at, now))
 
     def _require_writable(self) -> None:
         if self._point_in_time is not None:
@@ -328,7 +346,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     ) -> dict[str, Any]:
         read = await self._read_options(options | {"revision": revision, "at": at})
         with _invalid_path_as_not_found():
-            return _entry_to_info(await self.client.stat(self._strip_protocol(path), **read))
+            return _entry_to_info(await self._client.stat(self._strip_protocol(path), **read))
 
     async def _exists(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) is not None
@@ -361,7 +379,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         read = await self._read_options(options | {"revision": revision, "at": at})
         try:
             with _invalid_path_as_not_found():
-                found = [_entry_to_info(entry) async for entry in self.client.list(path, **read)]
+                found = [_entry_to_info(entry) async for entry in self._client.list(path, **read)]
         except NotADirectory:
             found = [await self._info(path, **read)]
         return found if detail else [info["name"] for info in found]
@@ -382,7 +400,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             raise ValueError("maxdepth must be at least 1")
         read = await self._read_options(options | {"revision": revision, "at": at})
         if read["revision"] is None:
-            read["revision"] = (await self.client.list_page(paths.ROOT, limit=1, **read)).revision
+            read["revision"] = (await self._client.list_page(paths.ROOT, limit=1, **read)).revision
         path, found = self._strip_protocol(path), []
         try:
             found = await self._ls(path, **read)
@@ -397,7 +415,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             name = "" if info["name"] == path else info["name"].rpartition("/")[2]
             (dirs if info["type"] == "directory" else files)[name] = info
         step: Any = (path, dirs, files) if detail else (path, list(dirs), list(files))
-        with self.client._new_holds() as holds:
+        with self._client._new_holds() as holds:
             if dirs:
                 holds.add(path, read["revision"])
             if topdown:
@@ -468,9 +486,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self, path: str, globs: Iterable[str | None], read: dict[str, Any]
     ) -> AsyncIterator[Entry]:
         """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
-        with self.client._new_holds() as holds:
+        with self._client._new_holds() as holds:
             for glob in globs:
-                async for page in iter_pages(self.client, path, recursive=True, glob=glob, **read):
+                async for page in iter_pages(self._client, path, recursive=True, glob=glob, **read):
                     for entry in page.entries:
                         yield entry
                     read = read | {"revision": page.revision}
@@ -511,13 +529,13 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         path = self._strip_protocol(path)
         read = await self._read_options(options | {"revision": revision, "at": at})
         if (start or 0) < 0 or (end or 0) < 0:
-            async with self.client.open(path, "rb", **read) as reader:
+            async with self._client.open(path, "rb", **read) as reader:
                 first, stop, _step = slice(start, end).indices(reader.size)
                 await reader.seek(first)
                 return await reader.read(max(0, stop - first))
         first = start or 0
         try:
-            return await self.client.read(path, start=first, stop=None if end is None else max(first, end), **read)
+            return await self._client.read(path, start=first, stop=None if end is None else max(first, end), **read)
         except RangeNotSatisfiable:  # as with a slice, a range past the end is empty
             return b""
 
@@ -537,7 +555,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             _check_names_from_store(path, os.fspath(lpath))
             await run_in_thread(_make_local_directory, Path(os.path.abspath(lpath)).parent, {})
         try:
-            await self.client.get(path, lpath, progress=_adapt_progress_callback(callback), **read)
+            await self._client.get(path, lpath, progress=_adapt_progress_callback(callback), **read)
         except IsADirectory:
             if not isinstance(lpath, (str, os.PathLike)):
                 raise
@@ -559,7 +577,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 restricted[self._strip_protocol(path)] = metadata
         running = RaftfsTransaction.current(self)
         if running is None:
-            await create_directories(self.client, restricted, self._view_lease)
+            await create_directories(self._client, restricted, self._view_lease)
             return
         for path, metadata in restricted.items():
             if not await self._exists(path):
@@ -633,7 +651,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         changes.mkdir(path, parents=create_parents, exist_ok=exist_ok)
         changes.set_metadata(path, metadata)
         if running is None:
-            await self.client.commit(changes, **selected)
+            await self._client.commit(changes, **selected)
 
     async def _makedirs(self, path: str, exist_ok: bool = False, **options: Any) -> None:
         options.setdefault("lease", self._view_lease)
@@ -682,10 +700,10 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             )
         for one in reversed(found):
             try:
-                await self.client.remove(one, **selected)
+                await self._client.remove(one, **selected)
             except IsADirectory:
                 with contextlib.suppress(DirectoryNotEmpty):
-                    await self.client.rmdir(one, **selected)
+                    await self._client.rmdir(one, **selected)
 
     async def _cp_file(self, path1: str, path2: str, **options: Any) -> None:
         selected = call_options.select(options, call_options.COPY)
@@ -743,15 +761,15 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         running = RaftfsTransaction.current(self)
         if running is None:
             return await self._entry_type_or_none(path)
-        return (await replacement.find_pending(self.client, running.changes, self._strip_protocol(path))).type
+        return (await replacement.find_pending(self._client, running.changes, self._strip_protocol(path))).type
 
     async def _replace(self, call: replacement.Call, source: str, target: str, **options: Any) -> None:
         self._require_writable()
         running = RaftfsTransaction.current(self)
         if running is None:
-            await replacement.apply(self.client, call, source, target, **options)
+            await replacement.apply(self._client, call, source, target, **options)
         else:
-            await replacement.add(self.client, running.changes, call, source, target, **running.take_options(options))
+            await replacement.add(self._client, running.changes, call, source, target, **running.take_options(options))
 
     mv = parking_at_exit(sync_wrapper(_mv))
     rmdir = parking_at_exit(sync_wrapper(_rmdir))
@@ -776,8 +794,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         compression: str | None = None,
         **options: Any,
     ) -> Any:
-        """Open a file as in Python and fsspec. Written data becomes visible when the file is closed, and never if an
-        exception leaves the ``with`` block. It takes the options of the client's ``open``, such as ``revision``,
+        """Open a file as in Python and fsspec. Written data becomes visible when the file is closed, unless an
+        exception is unwinding then. It takes the options of the client's ``open``, such as ``revision``,
         ``at``, ``if_match``, ``lease``, ``content_type`` and ``metadata``."""
         if isinstance(block_size, str) and block_size != "default":  # the third argument up to release 0.4
             compression = block_size
@@ -801,9 +819,15 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return file
 
     def _open(
-        self, path: str, mode: str = "rb", block_size: int | None = None, autocommit: bool = True, **options: Any
+        self,
+        path: str,
+        mode: str = "rb",
+        block_size: int | None = None,
+        autocommit: bool = True,
+        cache_options: dict[str, Any] | None = None,
+        **options: Any,
     ) -> RaftfsFile:
-        return RaftfsFile(self, path, mode, block_size, autocommit, **options)
+        return RaftfsFile(self, path, mode, block_size, autocommit, cache_options=cache_options, **options)
 
     async def open_async(
         self,
@@ -824,20 +848,20 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         path = self._strip_protocol(path)
         options |= {"revision": revision, "at": at}
         if kind == "r":
-            return await self.client._reader_for(path, await self._read_options(options))
+            return await self._client._reader_for(path, await self._read_options(options))
         self._require_writable()
         selected = call_options.select(options, call_options.WRITE | {"offset"})
         selected = check_write_options(kind, {"parents": True} | selected)
         running = RaftfsTransaction.current(self)
         if running is None:
-            return await self.client._writer_for(path, kind, selected)
+            return await self._client._writer_for(path, kind, selected)
         if kind == "a" and "content_type" in selected:
             raise ValueError("content_type cannot be used with mode 'a' in a transaction: create the file first")
         position = 0
         if kind != "w":  # "w" is not checked now, because the path may change before the commit
-            position = (await self.client.open_writer(path, kind, parents=True)).tell()
+            position = (await self._client.open_writer(path, kind, parents=True)).tell()
         selected = running.take_options(selected)
-        return TransactionFile(running, path, kind, position, BufferedUpload(self.client._transport, path), selected)
+        return TransactionFile(running, path, kind, position, BufferedUpload(self._client._transport, path), selected)
 
     # Versions
 

@@ -16,7 +16,7 @@ from typing import Any, Final, Self
 from fsspec.asyn import AsyncFileSystem
 
 from raftfs.client import Transaction
-from raftfs.client.api.file_objects.open_files import ModeLetter
+from raftfs.client.api.file_objects.open_files import ModeLetter, WrittenFile
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.http.encoding import condition_headers
 from raftfs.client.http.responses import translate_if_absent_failure
@@ -29,7 +29,7 @@ from raftfs.models import Entry
 _active_transactions: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar(
     "raftfs_fsspec_transactions", default=()
 )
-"""The open transactions of the current thread or task. A coroutine on fsspec's event loop sees those of its caller."""
+"""The open transactions of the current thread or task. A coroutine on the event loop sees those of its caller."""
 
 
 class RaftfsTransaction:
@@ -121,7 +121,7 @@ class RaftfsTransaction:
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 
 
-class TransactionFile:
+class TransactionFile(WrittenFile):
     """A file written in a transaction, whose upload waits for the commit. It has the methods of ``AsyncWriter``."""
 
     entry: Entry | None = None
@@ -136,6 +136,7 @@ class TransactionFile:
         content: BufferedUpload,
         options: Mapping[str, Any],
     ) -> None:
+        super().__init__(path)
         self.path = path
         self._changes = transaction.changes
         self._kind = kind
@@ -161,7 +162,10 @@ class TransactionFile:
     def tell(self) -> int:
         return self._start + self._content.size
 
-    async def close(self) -> None:
+    def _is_closed(self) -> bool:
+        return self.closed
+
+    async def _commit(self) -> None:
         """Add the file to the transaction."""
         if self.is_added:
             return

@@ -12,6 +12,10 @@ from raftfs.client.local import modes
 from raftfs.common import paths
 from raftfs.fsspec import urls
 from raftfs.fsspec.event_loop import sync
+from raftfs.fsspec.private_names import require_names
+
+# Without these overrides, ``move`` onto the same file would delete it, and ``rmdir`` could delete new entries.
+require_names(UPath, "_copy_from", "_rmdir_empty")
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
 # a directory in the default cluster.

@@ -145,7 +145,7 @@ async def test_async_file_that_is_never_closed_warns(fs: AsyncClient, folder: st
     await file.write(b"a")
     files = [file]
     del file
-    with pytest.warns(ResourceWarning, match="never closed"):
+    with pytest.warns(RuntimeWarning, match=f"{folder} was never closed"):
         files.clear()
 
 

@@ -331,7 +331,7 @@ def test_written_data_becomes_visible_only_on_a_successful_close(fs: RaftfsFileS
         gc.collect()
 
     for mode, options in (("wb", {}), ("w", {}), ("wb", {"compression": "gzip"})):
-        with pytest.warns(ResourceWarning, match="never closed"):
+        with pytest.warns(RuntimeWarning, match="never closed"):
             write_without_closing(mode, **options)
     assert fs.cat_file(path) == data
     assert fs.checksum(path) == file.entry.revision

@@ -1,4 +1,4 @@
-"""Open files behave like local ones, apply their options, and are discarded after an error."""
+"""Open files behave like local ones, and apply their options."""
 
 from __future__ import annotations
 
@@ -81,19 +81,3 @@ def test_options_are_applied_or_rejected(
         with pytest.raises(TypeError, match="if_match"):
             fs.open(path, if_match=stale)
         assert client.stat(path) == entry
-
-
-@pytest.mark.parametrize("compression", [None, "gzip"])
-def test_only_an_error_of_its_own_block_discards_a_file(
-    fs: RaftfsFileSystem, folder: str, compression: str | None
-) -> None:
-    log = fs.open(f"{folder}/log", "w")
-    try:
-        with fsspec.core.OpenFile(fs, f"{folder}/partial", "w", compression) as file:
-            file.write("half")
-            raise KeyError
-    except KeyError:
-        log.close()
-        with fsspec.core.OpenFile(fs, f"{folder}/report", "w", compression) as file:
-            file.write("it failed")
-    assert fs.ls(folder, detail=False) == [f"{folder}/log", f"{folder}/report"]

@@ -47,10 +47,9 @@ def compare_with_local_file(
                 continue
             history.append(repr(step)[:40])
             assert _apply(found, step, mode) == _apply(expected, step, mode), (seed, options, history)
-            if mode == "w+" and not expected.closed:
-                expected.flush()  # see ``ReadWriteFile.read1``
-                if step[0].startswith(("read", "__next__")):  # a write would now go wherever the readahead ended
-                    assert found.seek(0, os.SEEK_END) == expected.seek(0, os.SEEK_END)
+            if mode == "w+" and not expected.closed and step[0].startswith(("read", "__next__")):
+                # A write would now go wherever the readahead ended.
+                assert found.seek(0, os.SEEK_END) == expected.seek(0, os.SEEK_END)
     assert client.read(path) == local.read_bytes(), (seed, options, history)
 
 
@@ -96,6 +95,8 @@ def _apply(file: Any, step: Step, mode: str) -> object:
         return [getattr(file, one, None) for one in names]
     if file.closed and name in ("readable", "writable"):
         return None  # Python raises for only one of the two
+    if step == ("read", None) and mode in ("wb", "xb", "ab"):
+        arguments = []  # Python's ``BufferedWriter`` rejects None with TypeError
     if name == "readinto":
         arguments = [bytearray(arguments[0])]
     result = _outcome(lambda: getattr(file, name)(*arguments))

@@ -639,8 +639,9 @@ class FileOperationsMixin(ListingMixin):
         A file opened for reading is seekable, and keeps reading the same version for as long as it is open. Its
         ``entry`` describes that version. A written file has an ``entry`` once it is closed.
         Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
-        an exception. Do not wrap it in ``io.TextIOWrapper``, which closes it even after an exception and so publishes
-        a partial file; use a text mode. A written file survives the death of any one server and a pause of up to a day.
+        an exception. ``close`` also discards it while an exception is being handled that was raised after the file was
+        opened, and raises that exception again. A written file survives the death of any one server and a pause of up
+        to a day.
 
         With ``Client``, a written file can also ``seek`` and ``truncate``, and "w+" and "w+b" can read what they have
         written. ``buffering`` and ``newline`` are those of Python's ``open``, except that a file always has a buffer.

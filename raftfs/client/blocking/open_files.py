@@ -1,20 +1,16 @@
 """The file objects of ``Client``: Python's buffered and text I/O classes on top of the asynchronous files.
 
-Written data becomes visible on close. It is discarded if the ``with`` block raises or the file object is garbage
+Written data becomes visible on close. It is discarded if the file is closed while an exception unwinds, or is garbage
 collected without ``close``, so that a bug in a program cannot leave a partial file.
-
-A caller's own ``io.TextIOWrapper`` closes the file in the same way after success and failure, and so commits it.
-Looking at the current exception is no remedy: it would also discard a file that is deliberately closed in an
-``except`` block.
 """
 
 from __future__ import annotations
 
 import io
-import warnings
 from typing import Any, Final, cast
 
 from raftfs.client.api.file_objects.open_files import AsyncWriter
+from raftfs.client.api.file_objects.unwinding import OutlivesDroppedWrapper, warn_never_closed
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
@@ -58,6 +54,7 @@ class RawWriter(UploadStream):
     def close(self) -> None:
         if self.closed:
             return
+        self.discard_if_unwinding(self.abort)
         try:
             self.entry = self._runtime.run(self._commit())
         finally:
@@ -65,7 +62,7 @@ class RawWriter(UploadStream):
 
     async def _commit(self) -> Entry | None:
         if not isinstance(self._target, LocalCopy):
-            await self._writer.close()
+            await self._writer._commit()
             return self._writer.entry
         self._upload.raise_if_failed()
         await self._writer.abort()
@@ -87,26 +84,26 @@ class RawWriter(UploadStream):
 
 
 def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
-    """Abort a writable file that is garbage collected without ``close``, and emit a ResourceWarning."""
+    """Abort a writable file that is garbage collected without ``close``, and emit a warning."""
     if isinstance(raw, RawWriter) and not raw.closed:
         raw.abort(wait=False)
-        message = f"{raw.name} was never closed, so the data written to it is discarded"
-        warnings.warn(message, ResourceWarning, stacklevel=3, source=file)
+        warn_never_closed(raw.name, file)
 
 
-class _AtomicWriteMixin(io.IOBase):
+class _AtomicWriteMixin(OutlivesDroppedWrapper, io.IOBase):
     """A mixin for Python's writable file classes that prevents an incomplete file from becoming visible."""
 
-    _below: RawWriter | WritableFile | ReadWriteFile
+    _stream: RawWriter
 
     @property
     def entry(self) -> Entry | None:
         """The new entry of the file, once it is closed."""
-        return self._below.entry
+        return self._stream.entry
 
     def close(self) -> None:
-        if self.closed:
+        if self._should_ignore_close() or self.closed:
             return
+        self._stream.discard_if_unwinding(self.abort)  # before a flush that may block or fail
         try:
             self.flush()
         except BaseException:
@@ -117,7 +114,7 @@ class _AtomicWriteMixin(io.IOBase):
     def abort(self) -> None:
         """Discard everything that was written. The file in the store is left unchanged. After a successful
         ``close``, nothing is left to discard, so this may be called in a ``finally`` clause."""
-        self._below.abort()
+        self._stream.abort()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is not None:
@@ -125,8 +122,7 @@ class _AtomicWriteMixin(io.IOBase):
         self.close()
 
     def __del__(self) -> None:
-        below = getattr(self, "_below", None)
-        _discard_unclosed(self, getattr(below, "_below", below))
+        _discard_unclosed(self, getattr(self, "_stream", None))  # missing if ``__init__`` failed
 
 
 class WritableFile(_AtomicWriteMixin, io.BufferedWriter):
@@ -135,7 +131,7 @@ class WritableFile(_AtomicWriteMixin, io.BufferedWriter):
 
     def __init__(self, raw: RawWriter, buffering: int = -1) -> None:
         super().__init__(raw, max(buffering, _WRITTEN_FILE_BUFFER_BYTES))
-        self._below = raw
+        self._stream = raw
 
 
 class ReadWriteFile(_AtomicWriteMixin, io.BufferedRandom):
@@ -143,11 +139,7 @@ class ReadWriteFile(_AtomicWriteMixin, io.BufferedRandom):
 
     def __init__(self, raw: RawWriter, buffering: int = -1) -> None:
         super().__init__(raw, max(buffering, _WRITTEN_FILE_BUFFER_BYTES))
-        self._below = raw
-
-    def read1(self, size: int = -1, /) -> bytes:
-        self.flush()  # early releases of Python 3.11 do not, and then write the buffer at the wrong position
-        return super().read1(size)
+        self._stream = raw
 
 
 class WritableTextFile(_AtomicWriteMixin, io.TextIOWrapper):
@@ -158,7 +150,6 @@ class WritableTextFile(_AtomicWriteMixin, io.TextIOWrapper):
         self._stream = cast("RawWriter", file.raw)
         self._stream.has_text_layer = True
         super().__init__(file, **mode.text_options)
-        self._below = file
         self.mode = mode.name  # type: ignore[misc]
 
     def seekable(self) -> bool:

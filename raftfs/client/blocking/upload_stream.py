@@ -7,9 +7,11 @@ import io
 import operator
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from raftfs import limits
+from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.client.finalizers import park_if_exiting
@@ -59,6 +61,14 @@ class UploadStream(io.RawIOBase):
         self._position = start
         self.name = name
         self.mode = mode.raw_name
+        self._unwinding = UnwindingDetector()
+
+    def discard_if_unwinding(self, discard: Callable[[], object]) -> None:
+        """Call this before a commit. If an exception is unwinding, it calls ``discard`` and raises that exception."""
+        if self._unwinding.find_exception() is not None:
+            with suppress(RuntimeError):  # the client is closed, and has discarded the upload itself
+                discard()
+            raise_for_discarded(self.name)
 
     @property
     def size(self) -> int:

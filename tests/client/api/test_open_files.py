@@ -58,7 +58,7 @@ def apply_step(file: io.BufferedIOBase | io.RawIOBase, step: tuple[str, int]) ->
                 return file.readline()
             case _:
                 return file.read(number), file.tell()
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return "refused"
 
 
@@ -161,7 +161,7 @@ def test_unclosed_file_is_discarded_with_a_warning(blocking: Client, folder: str
         del file
         gc.collect()
 
-    with pytest.warns(ResourceWarning, match="never closed"):
+    with pytest.warns(RuntimeWarning, match="never closed"):
         drop_without_closing()
     assert not blocking.exists(f"{folder}/f")
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import inspect
 import sys
-import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
 
+from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded, warn_never_closed
 from raftfs.client.argument_types import check_type
 from raftfs.client.http.body import Body, Bytes
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
@@ -39,7 +40,47 @@ class OpenFile:
         await self.close()
 
 
-class AsyncWriter(OpenFile):
+class WrittenFile(OpenFile):
+    """Base class of asynchronous files that are opened for writing. It applies the rule of ``unwinding``."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._unwinding = UnwindingDetector()
+
+    # Not ``async def``: ``gather`` and ``shield`` run the coroutine in a task that does not see the caller's exception.
+    @inspect.markcoroutinefunction
+    def close(self) -> Coroutine[Any, Any, None]:
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``, and
+        ValueError if an earlier ``write`` was cancelled. Closing it again has no effect.
+
+        While an exception is being handled that was raised after the file was opened, it discards the file instead,
+        and raises that exception again."""
+        return self._commit_or_discard(self._unwinding.find_exception())
+
+    async def _commit_or_discard(self, error: BaseException | None) -> None:
+        try:
+            if error is None or self._is_closed():
+                await self._commit()
+            else:
+                await self.abort()
+                raise_for_discarded(self._path, error)
+        finally:
+            del error  # its traceback refers to this frame
+
+    def _is_closed(self) -> bool:
+        raise NotImplementedError
+
+    async def _commit(self) -> None:
+        raise NotImplementedError
+
+    async def abort(self) -> None:
+        raise NotImplementedError
+
+    async def _close_after_error(self) -> None:
+        await self.abort()
+
+
+class AsyncWriter(WrittenFile):
     """A file opened for writing bytes. The data becomes visible in the store when the file is closed.
 
     The file survives the death of any one server, and a pause of up to a day. The first error is final: later calls of
@@ -49,6 +90,7 @@ class AsyncWriter(OpenFile):
     def __init__(
         self, content: BufferedUpload, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0
     ) -> None:
+        super().__init__(content.path)
         self._content = content
         self.upload = upload
         self._start = position
@@ -78,9 +120,10 @@ class AsyncWriter(OpenFile):
         """Return the position: the number of bytes written, plus the original file size in append mode."""
         return self._start + self._content.size
 
-    async def close(self) -> None:
-        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``, and
-        ValueError if an earlier ``write`` was cancelled. Closing it again has no effect."""
+    def _is_closed(self) -> bool:
+        return self.closed
+
+    async def _commit(self) -> None:
         if self.closed:
             return
         self.closed = True
@@ -93,22 +136,20 @@ class AsyncWriter(OpenFile):
         self.closed = True
         await self._content.abort()
 
-    _close_after_error = abort
-
     def __del__(self) -> None:
         if self.closed or self._content.error is not None:
             return
-        message = "a raftfs file was never closed, so the data written to it is discarded"
-        self._content.fail(ValueError(message))
+        self._content.fail(ValueError(f"{self._path} was never closed"))
         if self._content.size:
-            warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+            warn_never_closed(self._path, self)
 
 
-class AsyncTextWriter(OpenFile):
+class AsyncTextWriter(WrittenFile):
     """A file opened for writing text. The text becomes visible in the store when the file is closed. Line endings are
     not translated."""
 
     def __init__(self, writer: AsyncWriter, encoding: str, errors: str) -> None:
+        super().__init__(writer._path)
         self._writer = writer
         self._encoder = codecs.getincrementalencoder(encoding)(errors)
         self._has_written = False  # an empty file has no byte order mark
@@ -124,21 +165,21 @@ class AsyncTextWriter(OpenFile):
         """The new entry of the file, once it is closed."""
         return self._writer.entry
 
-    async def close(self) -> None:
-        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``."""
+    def _is_closed(self) -> bool:
+        return self._writer.closed
+
+    async def _commit(self) -> None:
         if self._has_written and not self._writer.closed and (rest := self._encoder.encode("", final=True)):
             try:
                 await self._writer.write(rest)
             except BaseException:
                 self._writer.closed = True
                 raise
-        await self._writer.close()
+        await self._writer._commit()
 
     async def abort(self) -> None:
         """Discard everything that was written. The file in the store is left unchanged."""
         await self._writer.abort()
-
-    _close_after_error = abort
 
 
 F = TypeVar("F", bound=OpenFile)

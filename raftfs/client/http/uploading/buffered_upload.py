@@ -98,6 +98,7 @@ class BufferedUpload:
         timeout: float | None = None,
     ) -> None:
         transport.open()  # a closed client fails here, and a new event loop gets its own pool
+        self.path = path
         self._transport = transport
         self._pool = transport.channel.write_buffers
         self._loop = asyncio.get_running_loop()
