@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     _Fingerprint = tuple[list[Process | None], int | None]
 
+_CLUSTER_FIXTURES = frozenset(("raftfs_cluster", "raftfs_client", "raftfs_store"))
 _UPGRADE_S_MAX = 10.0
 _POLL_S = 0.02
 
@@ -37,14 +38,20 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, Any, None]:
 
 
 def _uses_cluster_fixtures(item: pytest.Item) -> bool:
-    """The names alone do not tell, because a project may have replaced the fixtures with its own."""
-    definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
-    for name in ("raftfs_cluster", "raftfs_client", "raftfs_store"):
-        for definition in reversed(definitions.get(name, ())):
-            if definition.func.__module__ == __name__:
-                return True
-            if name not in definition.argnames:  # it does not extend the fixture that it overrides
-                break
+    names = _CLUSTER_FIXTURES.intersection(getattr(item, "fixturenames", ()))
+    try:
+        return any(_is_own_fixture(item, name) for name in names)
+    except AttributeError, KeyError, TypeError:  # pytest has changed; isolating a test is the safe choice
+        return True
+
+
+def _is_own_fixture(item: Any, name: str) -> bool:
+    """Return False if a project has replaced the fixture with its own. Only pytest's private state tells that."""
+    for definition in reversed(item._fixtureinfo.name2fixturedefs[name]):
+        if definition.func.__module__ == __name__:
+            return True
+        if name not in definition.argnames:  # it does not extend the fixture that it overrides
+            break
     return False
 
 

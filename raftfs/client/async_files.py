@@ -138,8 +138,10 @@ def reject_async_file(name: str, file: object) -> None:
 
 
 def _is_bound_to_event_loop(file: object) -> bool:
-    """Recognize the files of asyncio, aiohttp, aiofiles and ``AsyncClient``."""
-    return hasattr(file, "_loop") or type(file).__module__.startswith("raftfs.")
+    packages = {kind.__module__.partition(".")[0] for kind in type(file).__mro__}
+    if not packages.isdisjoint(("aiofiles", "aiohttp", "asyncio", "raftfs")):
+        return True
+    return hasattr(file, "_loop")  # the usual name in other libraries
 
 
 def async_source_error(name: str, source: object) -> TypeError:

@@ -5,17 +5,14 @@ from __future__ import annotations
 import asyncio
 import io
 import os
-from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Awaitable, Buffer, Callable, Iterator
+from typing import TypeVar
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.models import Entry
-
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
 
 T = TypeVar("T")
 
@@ -96,7 +93,7 @@ class RawReader(io.RawIOBase):
         require_open(self)
         return True
 
-    def readinto(self, buffer: WriteableBuffer) -> int:
+    def readinto(self, buffer: Buffer) -> int:
         view = memoryview(buffer).cast("B")
         part = self._run(lambda: self._reader.read_some(len(view)))
         view[: len(part)] = part

@@ -34,7 +34,7 @@ from raftfs.client.options import Options
 from raftfs.common.contexts import fresh_context
 from raftfs.common.fork_hooks import never_finalize
 from raftfs.common.loop_shutdown import ShutdownHook
-from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
+from raftfs.common.net.sockets import end_when_unacked
 from raftfs.common.net.tls import client_context, explain_certificate_error
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
@@ -99,7 +99,7 @@ class Channel:
         self.bulk_router = DirectRouter(self.options, self._query_leader)
         self.liveness = LivenessProber(partial(self.get, target=PROBE_TARGET, headers={}))
         self.write_buffers = WriteBufferPool()
-        self._pool = MultiplexedPool(partial(_adopt_socket, self._sockets), unacked_s=limits.CLIENT_UNACKED_S)
+        self._pool = MultiplexedPool(self._sockets.add, unacked_s=limits.CLIENT_UNACKED_S)
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
 
@@ -292,9 +292,3 @@ def _prepare_socket(sockets: WeakSet[socket.socket], sock: socket.socket, *, has
     sockets.add(sock)
     if has_ack_timeout:
         end_when_unacked(sock, limits.CLIENT_UNACKED_S)
-
-
-def _adopt_socket(sockets: WeakSet[socket.socket], connected: SupportsSetsockopt) -> None:
-    # asyncio hands out a wrapper that cannot close the socket. uvloop closes its sockets together with the loop.
-    if (sock := getattr(connected, "_sock", None)) is not None:
-        sockets.add(sock)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
@@ -21,7 +22,7 @@ from raftfs.common.contexts import fresh_context
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection, resolve_future
 from raftfs.common.net.resolver import RESOLVER
-from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
+from raftfs.common.net.sockets import end_when_unacked
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.sessions import NodeResponse, TlsSetting
 from raftfs.common.protocol.multiplexing_protocol import (
@@ -102,15 +103,16 @@ class _RecentBytes:
 
 class MultiplexedPool:
     """A pool with one multiplexed connection per node. ``on_connected`` receives the socket of each new connection.
-    Connections stay open while they are idle, until the node acknowledges nothing for ``unacked_s`` seconds."""
+    Connections stay open while they are idle, until the node acknowledges nothing for ``unacked_s`` seconds.
+    ``on_socket`` receives each new socket before it connects."""
 
     def __init__(
         self,
-        on_connected: Callable[[SupportsSetsockopt], None] | None = None,
+        on_socket: Callable[[socket.socket], None] | None = None,
         *,
         unacked_s: int = limits.SERVER_UNACKED_S,
     ) -> None:
-        self._on_connected = on_connected
+        self._on_socket = on_socket
         self._unacked_s = unacked_s
         self._connections: dict[str, MultiplexedConnection] = {}  # by node
         self._connecting: dict[str, asyncio.Task[None]] = {}  # by node
@@ -154,12 +156,9 @@ class MultiplexedPool:
         self._not_before_s[node] = asyncio.get_running_loop().time() + limits.FRAMED_PAUSE_S
         try:
             transport, protocol = await RESOLVER.connect(
-                URL(node).host or "", partial(_negotiate_protocol, node, tls), _CONNECT_S_MAX
+                URL(node).host or "", partial(_negotiate_protocol, node, tls, self._on_socket), _CONNECT_S_MAX
             )
-            sock = transport.get_extra_info("socket")
-            end_when_unacked(sock, self._unacked_s)
-            if self._on_connected is not None:
-                self._on_connected(sock)
+            end_when_unacked(transport.get_extra_info("socket"), self._unacked_s)
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
             log.debug("%s does not accept a multiplexed connection: %s", node, error)
             return
@@ -178,23 +177,40 @@ class MultiplexedPool:
             self._not_before_s.pop(multiplexed.node, None)
 
 
-async def _negotiate_protocol(node: str, tls: TlsSetting, ip: str) -> tuple[asyncio.Transport, str]:
+async def _negotiate_protocol(
+    node: str, tls: TlsSetting, on_socket: Callable[[socket.socket], None] | None, ip: str
+) -> tuple[asyncio.Transport, str]:
     """Return an upgraded connection and the newest protocol version that the node supports. Raises OSError or
     IncompleteReadError, also if the node does not support multiplexing."""
     for protocol in PROTOCOLS:
-        if (transport := await _connect_and_upgrade(node, tls, ip, protocol)) is not None:
+        sock = await _connect_socket(ip, URL(node).port or 0, on_socket)
+        if (transport := await _upgrade(sock, node, tls, protocol)) is not None:
             return transport, protocol
     raise ConnectionError("unexpected response to the protocol upgrade")
 
 
-async def _connect_and_upgrade(node: str, tls: TlsSetting, ip: str, protocol: str) -> asyncio.Transport | None:
-    """Open a connection and upgrade it to ``protocol``. Return None if the node declines."""
+async def _connect_socket(ip: str, port: int, on_socket: Callable[[socket.socket], None] | None) -> socket.socket:
+    """A transport exposes only a wrapper that cannot close its socket, so the socket is created here."""
+    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+    sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY by this protocol
+    try:
+        sock.setblocking(False)
+        if on_socket is not None:
+            on_socket(sock)
+        await asyncio.get_running_loop().sock_connect(sock, (ip, port))
+    except BaseException:
+        sock.close()
+        raise
+    return sock
+
+
+async def _upgrade(sock: socket.socket, node: str, tls: TlsSetting, protocol: str) -> asyncio.Transport | None:
+    """Take over a connected socket, and upgrade it to ``protocol``. Return None if the node declines."""
     url, reader = URL(node), asyncio.StreamReader()
     used_tls = tls if url.scheme == "https" else None
     transport, _ = await asyncio.get_running_loop().create_connection(
         lambda: asyncio.StreamReaderProtocol(reader),
-        ip,
-        url.port or 0,
+        sock=sock,
         ssl=used_tls,
         server_hostname=url.host if used_tls else None,
     )

@@ -6,6 +6,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
@@ -102,7 +103,7 @@ class NodeConnector(KeepaliveConnector):
         self, req: aiohttp.ClientRequest, traces: list[Trace], timeout: aiohttp.ClientTimeout
     ) -> Connection:
         connection = await super().connect(req, traces, timeout)
-        if getattr(connection.protocol, "should_close", False):
+        if connection.protocol is not None and connection.protocol.should_close:
             # Data has arrived since the last response, and aiohttp would mistake it for the next one.
             connection.close()
             raise ConnectFailed("the node sent unsolicited data")
@@ -146,8 +147,10 @@ def new_session(connector: NodeConnector, connect_s: float, **options: Any) -> a
 
 def discard_session(session: aiohttp.ClientSession) -> None:
     """Mark a session as closed although its event loop has ended, so that aiohttp logs no error when it is freed."""
-    if session.connector is not None:
-        session.connector._close()
+    if isinstance(session.connector, aiohttp.TCPConnector):
+        # Without a loop, aiohttp has nothing to wait for. The override in NodeConnector would need one.
+        with suppress(StopIteration):
+            aiohttp.TCPConnector.close(session.connector).send(None)
     session.detach()
 
 

@@ -67,6 +67,26 @@ def test_client_can_be_created_while_the_interpreter_shuts_down(launcher: Launch
         assert fs.read_text(launcher.path) == "finalizing: True"
 
 
+def test_client_without_a_thread_fails_inside_another_event_loop(launcher: Launcher) -> None:
+    script = """
+        import asyncio, atexit, threading, raftfs
+
+        async def write(fs):
+            try:
+                fs.write(PATH, b"")
+            except RuntimeError as error:
+                print(error)
+
+        @atexit.register
+        def save():
+            threading.stack_size(2**60)  # no thread can start
+            with raftfs.connect() as fs:
+                asyncio.run(write(fs))
+                print(fs.exists(PATH))
+    """
+    assert launcher.run_script(script) == "Cannot run the event loop while another loop is running\nFalse\n"
+
+
 def test_unclosed_client_discards_its_uploads_at_exit(launcher: Launcher, cluster: LocalCluster) -> None:
     script = """
         import raftfs, warnings

@@ -299,22 +299,22 @@ class SimLoop(asyncio.BaseEventLoop):
         ready = self._ready
         for _ in range(len(ready)):
             handle = ready.popleft()
-            if handle._cancelled:
+            if handle.cancelled():
                 continue
             self.steps += 1
-            process = handle._context.get(_current_process)  # type: ignore[attr-defined]
+            process = handle.get_context().get(_current_process)
             if process is None:
                 handle._run()
             else:
                 process.run_or_defer_callback(handle)
             if self.failure is not None:
-                self._stopping = True
+                self.stop()
                 return
 
     def _advance_to_next_timer(self) -> None:
         while self._timers:
             when_s, _, timer = heapq.heappop(self._timers)
-            if not timer._cancelled:
+            if not timer.cancelled():
                 if when_s > self.now_s:
                     self.now_s = when_s
                 self._ready.append(timer)

@@ -34,7 +34,8 @@ PRIVATE_NAMES: Final = {
     "_SyncObj__tryLogCompaction": "checks at each tick whether to take a snapshot: replaced, as none are taken",
     "_SyncObj__applyLogEntries": "reads each committed entry, perhaps from the disk: replaced, as it applies none",
 }
-"""The private names of PySyncObj that this module uses, each with its purpose."""
+"""The private names of ``SyncObj`` that this module uses, each with its purpose. It also calls the ``_on...`` methods
+of ``Transport``, and replaces ``createJournal`` and ``monotonicTime``. So any other release is rejected."""
 
 # Set in PySyncObj's constructor, so not found on the class.
 _INSTANCE_ATTRIBUTES: Final = {"_poller", "_SyncObj__lastResponseTime"}
