@@ -85,6 +85,8 @@ NEEDS = {
     "tests/support/stages.py": "test-cluster test-clients",
     "tests/support/*": EVERYTHING,
     "tests/deploy/*": "test-cluster machines packages",
+    "scripts/runtime.sh": "test-cluster machines packages kubernetes",
+    "scripts/wheels.sh": "test-cluster machines packages",
     "tests/kubernetes/*": "kubernetes",
     "tests/windows/*": "windows",
     "tests/docs/*": "test-cluster manual tests/docs",

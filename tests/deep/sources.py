@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from tests.deep.parts import Part
 
-_PRODUCT = ("raftfs/", "cli/", "deploy/", "pyproject.toml")
+_PRODUCT = ("raftfs/", "cli/", "deploy/", "pyproject.toml", "scripts/runtime.sh", "scripts/wheels.sh")
 _TESTS = ("tests", "bench", "scripts")
 _INSTALLERS = ("scripts/environment.py", "scripts/packages.sh", "scripts/clients.sh")  # they run before every part
 _IGNORE = "--ignore="
