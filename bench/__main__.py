@@ -1,7 +1,5 @@
 """Compare raftfs with MinIO, SeaweedFS, Garage, etcd and GlusterFS on this machine, or with an earlier release."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import math

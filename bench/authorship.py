@@ -1,7 +1,5 @@
 """Measures the CPU time that recording authors adds to a small put on each node: ``python -m bench.authorship``."""
 
-from __future__ import annotations
-
 import itertools
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """Draws the throughput of each system as an SVG bar chart. Each workload is scaled to its fastest system."""
 
-from __future__ import annotations
-
 from html import escape
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Measures the elapsed time and CPU time of a command."""
 
-from __future__ import annotations
-
 import os
 import resource
 import time

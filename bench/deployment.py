@@ -1,7 +1,5 @@
 """Starts raftfs as the playbooks deploy it, and MinIO with TLS, with one storage server on each of three machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Workloads that ask more of a disk than it can do. They count failed requests instead of retrying them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math
@@ -11,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from bench import load, servers
 from bench.disk_servers import System
@@ -22,8 +20,6 @@ from bench.stores import S3Store, StatusError
 from bench.workloads import MIB
 from raftfs.errors import LeaseLost
 from raftfs.fault_injection.slow_disk import HARD_DISK, TEN_MB_PER_S
-
-T = TypeVar("T")
 
 _TIMEOUT_S: Final = 60.0
 _FAILURE_PAUSE_S: Final = 0.2
@@ -50,7 +46,7 @@ class Attempts:
         self.failed = 0
         self.longest_s = 0.0
 
-    async def send(
+    async def send[T](
         self, request: Callable[[T], Awaitable[object]], items: Iterable[T], clients: int = 1, pause_s: float = 0
     ) -> None:
         remaining = iter(items)

@@ -1,7 +1,5 @@
 """Starts raftfs and MinIO with each server on a modelled disk. The disks add no delay until they get a model."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ computes in Python, or is blocked in a C call that keeps the GIL. The activities
 ends after ``--seconds``, which therefore limits the latency of a stalled write.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import ctypes

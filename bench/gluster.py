@@ -1,7 +1,5 @@
 """Runs a GlusterFS volume with three replicas and default settings, for comparison with the mount."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A minimal HTTP/1.1 client. It shares the machine's cores with the servers, so it does as little as possible."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

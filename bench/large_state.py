@@ -4,8 +4,6 @@ The commands of real puts are applied to one member's state machine. The other m
 hard links to its chunks, and each Raft log then starts at the last entry, as after the installation of a snapshot.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Large transfers on links that are slower than the servers, and the bytes that they put on those links."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import time

@@ -1,22 +1,18 @@
 """A closed-loop load generator: each client sends its next request when the previous one has completed."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from bench.machine import cpu_time_s
 from bench.results import Sample
 
-T = TypeVar("T")
-
 _STALL_TIMEOUT_S: Final = 120.0  # for 100 requests
 
 
-async def measure(
+async def measure[T](
     request: Callable[[T], Awaitable[object]],
     items: Iterable[T],
     pids: list[int],

@@ -1,7 +1,5 @@
 """Describes the machine on which a set runs, and reads the CPU time and memory of processes."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

@@ -1,7 +1,5 @@
 """Mounts a raftfs cluster, and writes to mounts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Mapping

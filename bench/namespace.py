@@ -3,8 +3,6 @@
 No server is reachable from outside or can report usage, and the peers can use fixed ports.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ Each machine is a network namespace that has no name, so it disappears with its 
 benchmark's own namespace. All links have CUBIC as their default congestion control.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

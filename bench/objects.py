@@ -1,7 +1,5 @@
 """Test objects with distinct, incompressible content that is cheap to produce and to verify."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import os

@@ -3,8 +3,6 @@
 It uses callbacks instead of tasks, because it has to be several times faster than the system under test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

@@ -4,8 +4,6 @@ are read: ``python -m bench.page_verification CHECKOUT [DIRECTORIES]``. Linux on
 Both nodes run at once and get the same short batches in turn, so other load on the machine affects them alike.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """Finds, runs and stops the programs of other projects."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -11,9 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 _READY_TIMEOUT_S: Final = 90.0
 _COMMAND_TIMEOUT_S: Final = 120.0
@@ -78,7 +74,7 @@ def running(
             raise
 
 
-def wait_for(probe: Callable[[], T | None], what: str, interval_s: float = 0.2) -> T:
+def wait_for[T](probe: Callable[[], T | None], what: str, interval_s: float = 0.2) -> T:
     """Call ``probe`` until it returns a true value without raising OSError, and return that value."""
     deadline, last_error = time.monotonic() + _READY_TIMEOUT_S, None
     while time.monotonic() < deadline:

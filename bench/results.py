@@ -1,7 +1,5 @@
 """The results of a benchmark set, and the JSON file that stores them."""
 
-from __future__ import annotations
-
 import statistics
 from pathlib import Path
 from typing import Final

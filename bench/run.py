@@ -1,7 +1,5 @@
 """The context of a benchmark set: its options, scratch directory, rounds and results."""
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Iterator

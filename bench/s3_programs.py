@@ -1,7 +1,5 @@
 """Points rclone, mc and boto3 at an S3 endpoint, and leaves their other settings at the defaults."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

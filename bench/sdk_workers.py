@@ -1,7 +1,5 @@
 """Workers that start one after another, and put objects with boto3 and its retries."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Starts the systems that are compared. Each cluster's stored objects survive the loss of one storage server."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

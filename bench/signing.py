@@ -1,7 +1,5 @@
 """AWS Signature Version 4 in request headers. An SDK would use more CPU time than the servers under test."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import time

@@ -1,7 +1,5 @@
 """Uploads and downloads at a fixed low rate, in a process of their own, so that they do not delay the fast clients."""
 
-from __future__ import annotations
-
 import itertools
 import multiprocessing
 import resource

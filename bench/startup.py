@@ -1,7 +1,5 @@
 """The CPU time of a script that connects and reads one file, relative to the same script with boto3."""
 
-from __future__ import annotations
-
 import resource
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """One interface to the protocols under test, so that all of them run the same workloads."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

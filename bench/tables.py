@@ -1,7 +1,5 @@
 """Renders results as Markdown."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Slows processes down by stopping them for most of the time."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """Directory trees of random files, for the programs that copy them."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

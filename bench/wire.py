@@ -5,8 +5,6 @@ own, so that the load generator cannot delay it. The devices pass TCP segments o
 segmentation offload; with packets of 1,500 bytes, Python could not fill the links.
 """
 
-from __future__ import annotations
-
 import fcntl
 import heapq
 import itertools

@@ -1,14 +1,12 @@
 """The request workloads. Consecutive requests name different objects, and every response is verified."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import math
 import os
 import random
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -17,8 +15,6 @@ from bench.objects import ObjectFactory, Payload, StoredObject
 from bench.results import Sample
 from bench.run import Run, verify
 from bench.stores import PAGE_KEYS, Store
-
-T = TypeVar("T")
 
 KIB, MIB = 1024, 1024 * 1024
 SMALL_BYTES, _MEDIUM_BYTES, _RANGE_BYTES = 4 * KIB, 256 * KIB, 64 * KIB
@@ -146,7 +142,7 @@ class Session:
             await self._get(stored)
         return sample
 
-    async def _measure(
+    async def _measure[T](
         self, request: Callable[[T], Awaitable[object]], items: Iterable[T], clients: int = 0, seconds: float = 0
     ) -> Sample:
         """``clients`` and ``seconds`` default to the command-line options."""

@@ -1,8 +1,6 @@
 """Dispatches a command line to its command, and turns errors into messages and exit codes. Only the module of the
 requested command is imported, except for ``help all``, which lists all commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from importlib import import_module
 from itertools import takewhile
@@ -15,6 +13,7 @@ from raftfs_cli import selection
 from raftfs_cli.arguments import connection, local_paths, verbs
 from raftfs_cli.shell import run_shell
 from raftfs_cli.terminal import exit_codes, help_text, help_topics, output
+lazy from raftfs_cli.terminal import suggestions
 
 _COMMANDS_BY_HEADING: Final = {
     "Files": {
@@ -190,8 +189,6 @@ class _RootGroup(help_text.CliGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
-            from raftfs_cli.terminal import suggestions
-
             ctx.fail(suggestions.unknown_command_message(args[0], _VISIBLE_COMMANDS))
         return super().resolve_command(ctx, args)
 

@@ -1,14 +1,10 @@
 """The entry point of the ``raftfs`` command. The usual forms of ``cat``, ``ls``, ``node run`` and ``frontend run`` must
 start quickly, so they take a fast path here that does not import the other commands."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys
-from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 from raftfs.client.http import one_shot
 from raftfs.common import paths
@@ -18,17 +14,17 @@ from raftfs.errors import ConfigError, InvalidPath
 from raftfs_cli.process.startup import mark_cli_process
 from raftfs_cli.selection import StoreLocation, parse_location
 from raftfs_cli.terminal.file_names import display_name, printable
+lazy from raftfs_cli import dispatch, unmount
+lazy from raftfs_cli.arguments import completion
+lazy from raftfs_cli.process import container, launch, termination
+lazy from raftfs_cli.terminal import output
 
 
 def main() -> None:
     mark_cli_process()
     if Path(sys.argv[0]).name == "umount.fuse.raftfs":
-        from raftfs_cli import unmount
-
         sys.exit(unmount.run(sys.argv[1:]))
     if sys.argv[1:] == ["container"]:  # the image's CMD
-        from raftfs_cli.process import container
-
         container.exec_default_command()
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:  # the caller has closed it, as with `>&-`
@@ -42,8 +38,6 @@ def main() -> None:
                 stream.reconfigure(encoding="utf-8")  # the code page of a pipe or file lacks most characters
             stream.reconfigure(errors="backslashreplace")  # escape names that the terminal cannot display
     if "COMP_WORDS" in os.environ:
-        from raftfs_cli.arguments import completion
-
         completion.fix_bash_word_split()
     code = run(sys.argv[1:])
     sys.exit(_flush_stdout(code))
@@ -67,9 +61,6 @@ def run(arguments: list[str]) -> int:
     arguments = _redact_tokens(arguments)
     code = _try_fast_path(arguments)
     if code is None:
-        from raftfs_cli import dispatch
-        from raftfs_cli.process import termination
-
         with termination.cleanup_on_signal():
             code = dispatch.run(arguments)
     return code
@@ -111,8 +102,6 @@ def _try_fast_path(arguments: list[str]) -> int | None:
 
 
 def _run_server(server: str, config: str, exit_with_stdin: bool) -> int:
-    from raftfs_cli.process import launch
-
     try:
         run = launch.run_node if server == "node" else launch.run_frontend
         run(Path(config), exit_with_stdin=exit_with_stdin)
@@ -151,17 +140,4 @@ def _try_fast_ls(path: str, endpoints: str | None, connection: str | None) -> bo
 
 
 def _report_error(command: str, error: BaseException) -> int:
-    from raftfs_cli.terminal import output  # imports typer, but errors must look the same for all commands
-
     return output.report_fast_path_error(command, error)
-
-
-if TYPE_CHECKING:
-    from raftfs_cli.dispatch import app as app
-else:  # type checkers would accept every misspelled name
-
-    def __getattr__(name: str) -> Any:
-        """Import ``app``, the typer app with all commands, on first access."""
-        if name != "app":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return import_module("raftfs_cli.dispatch").app

@@ -4,8 +4,6 @@ The *current* cluster is the one that the options and the environment select. Pa
 it, and so do --token and the TLS options.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final, NamedTuple
 

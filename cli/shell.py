@@ -5,8 +5,6 @@ replaces (CONN, LIST, UPLD, UPLD+, DWLD, DELF, QUIT) read missing arguments from
 case-insensitive. The session continues after an error, and exits with the code of the first failed command.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """``/sbin/umount.fuse.raftfs``, the ``umount`` helper: waits for files to be saved, and lists those that are not."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ Times are in seconds unless a key's name has another unit; times and sizes can a
 docstrings of the keys are the configuration reference.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re
@@ -35,6 +33,7 @@ from raftfs.common.net.addresses import split_address as split_address
 from raftfs.errors import ConfigError as ConfigError
 from raftfs.errors import InvalidRequest
 from raftfs.models.validation import match_case_of_choices, wrong_fields
+lazy from raftfs.common import encryption
 
 LogLevel = Annotated[
     str,
@@ -418,10 +417,6 @@ class NodeConfig(PublicConfig):
     def _check_recipients(cls, recipients: list[str]) -> list[str]:
         if not recipients:
             return []
-        from raftfs.common import (
-            encryption,  # its library is not installed on Windows, where clients import this module
-        )
-
         try:
             return [encryption.check_recipient(text) for text in recipients]
         except InvalidRequest as error:

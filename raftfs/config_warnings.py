@@ -1,17 +1,15 @@
 """Finds configuration values that are valid but probably unintended. A server only logs them, because it may have run
 with them for a long time; ``node check`` and ``frontend check`` reject them."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
-if TYPE_CHECKING:
-    from raftfs.config import FrontendConfig, NodeConfig
+lazy from raftfs.common.net.addresses import NEEDS_BRACKETS, is_port_only, lacks_brackets, wrong_address
+lazy from raftfs.config import FrontendConfig, NodeConfig
 
 _SHELL_EXPANSION: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
@@ -51,8 +49,6 @@ def _path_warnings(config: object, table: str = "") -> Iterator[str]:
 
 
 def _address_warnings(what: str, address: str) -> list[str]:
-    from raftfs.common.net.addresses import is_port_only, wrong_address
-
     if is_port_only(address):  # the configuration accepts this only as an address to listen on
         return []
     problem = wrong_address(address)
@@ -60,6 +56,4 @@ def _address_warnings(what: str, address: str) -> list[str]:
 
 
 def _url_warnings(what: str, url: str) -> list[str]:
-    from raftfs.common.net.addresses import NEEDS_BRACKETS, lacks_brackets
-
     return [f"{what}: {url} {NEEDS_BRACKETS}"] if lacks_brackets(url) else []

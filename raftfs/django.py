@@ -1,7 +1,5 @@
 """A Django storage backend (docs/how-to/django.md). Requires the extra ``raftfs[django]``."""
 
-from __future__ import annotations
-
 import mimetypes
 import posixpath
 from collections.abc import Iterator
@@ -248,7 +246,7 @@ def _is_local_and_seekable(file: File) -> bool:
         file.seek(0)  # File.seekable() returns True for streams that have no such method
     except TimeoutError:  # says nothing about the file, and may come from a signal handler
         raise
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return False
     return True
 

@@ -6,8 +6,6 @@ problem's ``code``. Errors also inherit from the matching exception of Python, i
 FileNotFoundError`` works. Those that are an OSError have ``errno`` and ``strerror``, and the client sets ``filename``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from typing import ClassVar, Literal

@@ -3,8 +3,6 @@
 pytest loads this module wherever raftfs is installed, so it imports nothing else until a fixture is used.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Generator, Iterator
@@ -13,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # pytest reads all attributes of a plugin, which would resolve lazy imports
     from raftfs import Client, LocalCluster
     from raftfs.testing.cleaner import StoreCleaner
     from raftfs.testing.processes import Process
@@ -28,7 +26,7 @@ _fingerprints_when_empty: dict[LocalCluster, _Fingerprint | None] = {}
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, Any]:
     """Isolate a test from before its first fixture until after its last one, since those often delete files."""
     if _uses_cluster_fixtures(item):
         _enforce_isolation()

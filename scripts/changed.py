@@ -4,8 +4,6 @@ The changes are those since the branch left the base revision, including uncommi
 uses only the standard library, because the commands that it runs create the virtual environment.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import subprocess

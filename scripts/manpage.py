@@ -1,7 +1,5 @@
 """Print the manual page raftfs(1) in roff format. It is generated from the same text as ``--help``."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys
@@ -12,7 +10,7 @@ import typer
 
 import raftfs
 from raftfs_cli.arguments import connection
-from raftfs_cli.main import app
+from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import help_text, help_topics
 
 _ESCAPES = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", '"': r"\(dq", "~": r"\(ti", "^": r"\(ha"}

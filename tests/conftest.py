@@ -1,7 +1,5 @@
 """Setup for all tests: assigns each test to a stage (docs/design/testing.md), and isolates the clients' state files."""
 
-from __future__ import annotations
-
 import gc
 import itertools
 import logging
@@ -12,7 +10,6 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import settings
@@ -21,9 +18,7 @@ from raftfs.client.environment import CLUSTER_VARIABLES
 from raftfs.testing import LocalCluster
 from tests.support.durations import duration_table
 from tests.support.stages import STAGE_BY_SELECTION, cases_outside_samples, may_have_tests, stage_of
-
-if TYPE_CHECKING:
-    from raftfs import Client
+lazy from raftfs import Client
 
 TESTS_ROOT = Path(__file__).parent
 # These start first, in this order, so that no core idles while a long test finishes at the end of a stage.

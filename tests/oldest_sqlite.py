@@ -4,8 +4,6 @@ Without arguments, it runs the tests of the code that contains SQL. Needs microm
 loads SQLite as a shared library, as conda-forge's does.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

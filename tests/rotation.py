@@ -6,8 +6,6 @@ cases tend to be neighbors, so this spreads them without a table of durations, a
 This module is also the pytest plugin that selects the cases of a slice.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """One side's processes: three nodes, an S3 gateway, a frontend and the load generator."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A private copy of one side's code, and the check that a process really runs it."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

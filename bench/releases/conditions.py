@@ -1,7 +1,5 @@
 """The rows of the comparison: which workloads run under which condition. The first node leads."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final

@@ -4,8 +4,6 @@ It reads calls of the methods of ``Driver`` from its input, and writes their res
 data ends it with a traceback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

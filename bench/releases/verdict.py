@@ -1,7 +1,5 @@
 """Decides from the rounds of one row whether the candidate is worse than the baseline."""
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The workloads of the comparison. Each verifies what it reads, and afterwards reads back a sample of what it wrote."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib
@@ -16,7 +14,7 @@ from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote, urlsplit
 
 from bench.http_client import HttpClient
@@ -25,8 +23,6 @@ from bench.run import VerificationError, verify
 from bench.signing import BUCKET, Signer
 from raftfs import AsyncClient
 from raftfs.errors import Forbidden
-
-T = TypeVar("T")
 
 _MIB: Final = 1024 * 1024
 _SMALL_BYTES: Final = 4096
@@ -372,7 +368,7 @@ class SlowDownloads(Workload):
                         time.sleep(len(piece) / _SLOW_BYTES_PER_S)
         except TimeoutError:
             raise RequestFailed(f"{interface} download hangs") from None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             raise RequestFailed(f"{interface} download is cut off") from None
         if received != self._file.size:
             raise RequestFailed(f"{interface} download is cut off")
@@ -452,7 +448,7 @@ def _path(stored: StoredObject) -> str:
     return f"/{BUCKET}/{stored.key}"
 
 
-def _sample(items: list[T]) -> list[T]:
+def _sample[T](items: list[T]) -> list[T]:
     return random.sample(items, min(len(items), _CHECKED_OBJECTS))
 
 

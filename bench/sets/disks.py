@@ -1,7 +1,5 @@
 """S3 requests to raftfs and MinIO on modelled hard disks and cloud volumes, and on disks that are saturated."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Small puts and gets of distinct keys, sent over HTTP to the leaders of raftfs and etcd."""
 
-from __future__ import annotations
-
 import uvloop
 
 from bench import processes, servers, workloads

@@ -1,7 +1,5 @@
 """The latency of a write through the frontend that starts just after the leader fails."""
 
-from __future__ import annotations
-
 import os
 import signal
 import statistics

@@ -1,7 +1,5 @@
 """Throughput, restart time, memory and disk usage as the number of files grows tenfold in each step."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

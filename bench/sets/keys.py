@@ -1,7 +1,5 @@
 """S3 gets with TLS and access control, signed by 1, 10 and 1,000 keys in turn: CPU time and connections."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import ssl

@@ -1,7 +1,5 @@
 """The workloads of the S3 set through the Python library, and its start-up, without and with TLS and tokens."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

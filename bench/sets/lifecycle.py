@@ -1,7 +1,5 @@
 """The latency of puts while lifecycle passes work through ``--files`` files, and the throughput of those passes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Peak memory of the servers under S3 load, with the usual number of clients and with ten times as many."""
 
-from __future__ import annotations
-
 import argparse
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Ordinary programs on a FUSE mount, compared with GlusterFS if it is installed and the benchmark runs as root."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import random

@@ -1,7 +1,5 @@
 """raftfs and MinIO on separate machines: how large transfers use the links, and requests at two round-trip times."""
 
-from __future__ import annotations
-
 import os
 import socket
 import statistics

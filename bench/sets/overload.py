@@ -5,8 +5,6 @@ The load generator gets one core and the servers the others, so that its work do
 measurement starts new servers, so that a system that has collapsed does not distort the next one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

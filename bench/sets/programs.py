@@ -1,7 +1,5 @@
 """rclone, restic and a Parquet query against raftfs, MinIO, SeaweedFS and Garage, each with its default settings."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

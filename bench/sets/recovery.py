@@ -1,7 +1,5 @@
 """The cost per object of a backup, a restore, a standby's initial copy and an import, at two sizes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tempfile

@@ -1,7 +1,5 @@
 """This tree compared with an earlier release, under seven conditions. It fails if a row has become worse."""
 
-from __future__ import annotations
-
 import re
 import statistics
 import time

@@ -1,7 +1,5 @@
 """S3 requests to raftfs, MinIO, SeaweedFS and Garage."""
 
-from __future__ import annotations
-
 import uvloop
 
 from bench import servers, workloads

@@ -1,7 +1,5 @@
 """rclone, mc and boto3 with their default settings on nested keys, against raftfs and MinIO."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

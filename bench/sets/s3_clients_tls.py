@@ -3,8 +3,6 @@
 raftfs has the defaults of the playbooks. A second cluster differs from it only in its local reads.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from bench import deployment, servers

@@ -1,7 +1,5 @@
 """The cost of running and maintaining a store of distinct chunked files, at ``--files`` and at ten times as many."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -4,8 +4,6 @@ Half of the slow clients upload and half download, at 10 KB/s each. Their larger
 complete at full speed after ``--slow-seconds``. Every download and a sample of the uploads is verified.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import time
@@ -14,7 +12,7 @@ from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import uvloop
 
@@ -27,8 +25,6 @@ from bench.slow_transfers import Plan
 from bench.stores import HttpApiStore, S3Store, Store
 from bench.workloads import MIB, Session
 from raftfs.testing import LocalCluster
-
-T = TypeVar("T")
 
 # Servers treat bodies differently above 1 MiB and above 4 MiB. Few uploads are that long, because every node stores
 # them. Even the shortest lasts 40 s, so that it is still running during the measurements.
@@ -127,7 +123,7 @@ def _measure_system(run: Run, column: str, system: _System) -> None:
         run.result.retries[column] = store.retries
 
 
-def _run(store: Store, work: Awaitable[T]) -> T:
+def _run[T](store: Store, work: Awaitable[T]) -> T:
     """Use a new event loop each time, so that none is running when the slow clients' process is forked."""
 
     async def main() -> T:

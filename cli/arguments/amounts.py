@@ -1,7 +1,5 @@
 """Options that take a size or a duration. ``raftfs.common.amounts`` has the grammar."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

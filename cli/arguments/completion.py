@@ -1,20 +1,16 @@
 """Path completion for bash, zsh and fish (through typer) and for ``raftfs shell`` (through readline)."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.client import connections
 from raftfs.errors import RaftfsError
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
+lazy from raftfs.client import AsyncClient
 
 _MATCHES_MAX: Final = 200  # more than a user would read
 _TIMEOUT_S: Final = 2.0  # short, because the user is waiting after a key press
@@ -40,7 +36,7 @@ def complete_store_path(incomplete: str) -> list[str]:
 
     try:
         return [typed_prefix + path for path in connection.run_with_client(list_completions, show_hint=False)]
-    except (RaftfsError, OSError):
+    except RaftfsError, OSError:
         return []
 
 
@@ -57,7 +53,7 @@ def complete_bucket_name(incomplete: str) -> list[str]:
     """Return the top-level directories with this prefix, or none if no server responds."""
     try:
         found = connection.run_with_client(lambda client: _list_paths_with_prefix(client, incomplete), show_hint=False)
-    except (RaftfsError, OSError):
+    except RaftfsError, OSError:
         return []
     return [name.removesuffix("/") for name in found if name.endswith("/") and "/" not in name.strip("/")]
 

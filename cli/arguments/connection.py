@@ -1,8 +1,6 @@
 """The options shared by all client commands (endpoints, credentials, timeout, read consistency), and the connection
 that uses them. Each option is declared once, and its value is stored here instead of being passed to the command."""
 
-from __future__ import annotations
-
 import errno
 import functools
 import inspect
@@ -11,7 +9,7 @@ import socket
 import sys
 from collections.abc import Awaitable, Callable
 from copy import copy
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar, get_args
+from typing import Annotated, Any, Final, Literal, get_args
 
 import typer
 
@@ -24,11 +22,8 @@ from raftfs_cli.arguments import revisions
 from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.terminal.output import DEV_UP_HINT, Json, is_json_mode, say
+lazy from raftfs.client import AsyncClient
 
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-
-T = TypeVar("T")
 ConsistencyLevel = Literal["linearizable", "bounded", "stale"]
 
 HEADING: Final = "Connection"
@@ -314,7 +309,7 @@ def _is_default_server_down() -> bool:
         return probe.connect_ex((host, int(port))) == errno.ECONNREFUSED
 
 
-def run_with_client(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: bool = True) -> T:
+def run_with_client[T](work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: bool = True) -> T:
     """Connect, run ``work`` and return its result. With ``show_hint``, tell a terminal user immediately if the default
     local server is down, because ``work`` may retry for a while."""
     if show_hint and sys.stderr.isatty() and _is_default_server_down():

@@ -1,7 +1,5 @@
 """The deadline for commands that wait for background work in the cluster, such as a new member catching up."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs import limits

@@ -1,17 +1,13 @@
 """The limits of a history policy, as options and in apply files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.amounts import format_duration, parse_count, parse_whole_seconds
 from raftfs.errors import InvalidRequest
 from raftfs_cli.arguments.amounts import parsing_option
-
-if TYPE_CHECKING:
-    from raftfs.models.buckets import HistoryPolicy
+lazy from raftfs.models.buckets import HistoryPolicy
 
 AGE_HELP: Final = "Keep versions this long after they were replaced or deleted, such as 90d, or `unlimited`."
 VERSIONS_HELP: Final = "Keep at most N old versions of each file, or `unlimited`."
@@ -53,6 +49,4 @@ def parse_history_options(age: str | None, versions: str | None, *, prefix: str 
 
 def with_limits(present: HistoryPolicy | None, given: HistoryLimits) -> HistoryPolicy:
     """Return the policy with the ``given`` limits. An omitted one stays as it is; without a policy, it is unlimited."""
-    from raftfs.models.buckets import HistoryPolicy
-
     return (present or HistoryPolicy()).model_copy(update=given)

@@ -1,12 +1,10 @@
 """Recognizes changes that shorten the history: settings and lifecycle rules that cut it to less than half, and every
 reduction of a history policy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import limits
 from raftfs.common import paths
@@ -15,11 +13,9 @@ from raftfs.common.wording import plural
 from raftfs.errors import Forbidden, NotFound, UpgradeUnfinished
 from raftfs_cli.arguments.history_limits import HistoryLimits, with_limits
 from raftfs_cli.terminal.history_policy import describe_policy
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.buckets import HistoryPolicy
-    from raftfs.models.lifecycle import LifecycleRule
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models.buckets import HistoryPolicy
+lazy from raftfs.models.lifecycle import LifecycleRule
 
 _DEFAULTS: Final = {
     "history_age_s": limits.HISTORY_AGE_S_DEFAULT,
@@ -83,7 +79,7 @@ async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimi
     """Return a warning if the history policy of a directory keeps less with these limits, or after its removal."""
     try:
         present = await client.admin.history_policies.show(path)
-    except (NotFound, UpgradeUnfinished):  # a new directory or cluster has no policy
+    except NotFound, UpgradeUnfinished:  # a new directory or cluster has no policy
         return []
     old = present.policy
     if old is None:

@@ -1,8 +1,6 @@
 """Arguments that are local paths. Each is checked as it was typed, because a ``Path`` loses both the second slash of a
 URL and the ``./`` that makes a name literal. On Windows, this also does what a Unix shell would have done."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os

@@ -1,18 +1,14 @@
 """Resolution of ``--revision`` and ``--at``, which take a revision number, a time or a snapshot name."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
 from raftfs.client.time_parsing import TIME_EXAMPLES, may_be_snapshot_name, parses_as_time
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Forbidden, InvalidRequest, Pruned
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
+lazy from raftfs.client import AsyncClient
 
 AT_HELP: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
 

@@ -1,10 +1,9 @@
 """Arguments that are store paths: the optional ``raftfs:`` or ``NAME:`` prefix, shell completion and glob patterns."""
 
-from __future__ import annotations
-
 import re
 from glob import escape
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final
+lazy from collections.abc import Iterable
 
 import typer
 
@@ -13,13 +12,7 @@ from raftfs.common.disk import remote_spellings
 from raftfs.errors import InvalidPath, NotADirectory, NotFound
 from raftfs_cli import selection
 from raftfs_cli.arguments.completion import complete_store_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from raftfs.client import AsyncClient
-
-PathsT = TypeVar("PathsT", str, "list[str]", None)
+lazy from raftfs.client import AsyncClient
 
 _WILDCARD: Final = re.compile(r"[*?]")
 """A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
@@ -29,7 +22,7 @@ def path_argument(*, metavar: str | None = None, help: str | None = None) -> Any
     return typer.Argument(metavar=metavar, help=help, autocompletion=complete_store_path, callback=strip_store_prefix)
 
 
-def strip_store_prefix(given: PathsT) -> PathsT:
+def strip_store_prefix[PathsT: (str, "list[str]", None)](given: PathsT) -> PathsT:
     """Like ``to_store_path``, for the value of an argument."""
     if given is None:
         return None
@@ -69,7 +62,7 @@ def reject_remote_spelling(word: str) -> None:
     raise InvalidPath(f"{problem}. For a path of that name in the store, write {literal}", outcome="not_applied")
 
 
-def require_plain_paths(given: PathsT) -> PathsT:
+def require_plain_paths[PathsT: (str, "list[str]", None)](given: PathsT) -> PathsT:
     """Check the value of an argument whose cluster is selected by other arguments, so that it takes no prefix."""
     if isinstance(given, str):
         reject_remote_spelling(given)
@@ -115,6 +108,6 @@ def _escape_literal_parts(parts: list[str]) -> list[str]:
 async def _exists(client: AsyncClient, path: str, options: dict[str, Any]) -> bool:
     try:
         await client.stat(path, **options)
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         return False
     return True

@@ -4,8 +4,6 @@ Sources go *into* the target if it ends with a slash, if there are several sourc
 directory. Otherwise the single source gets the target's name. Missing parent directories are created.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterable

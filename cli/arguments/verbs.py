@@ -1,7 +1,5 @@
 """The verbs of ``raftfs NOUN VERB``: the synonyms that every group accepts, and the released forms without a verb."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import typer

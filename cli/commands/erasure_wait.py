@@ -1,26 +1,21 @@
 """Waits until all members have erased the file versions that ``history delete`` deleted permanently."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.common.wording import plural
 from raftfs.errors import Conflict, DeadlineExceeded, Unavailable
 from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import ClusterStatus
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.erasure_status import ErasureTracker
+lazy from raftfs.models import ClusterStatus
 
 _POLL_S: Final = 1.0
 
 
 async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = False) -> ClusterStatus:
     """Wait until all members have erased the forgotten versions. Raises Conflict if snapshots still hold some."""
-    from raftfs.client.erasure_status import ErasureTracker
-
     watch, deadline, lines = ErasureTracker(), WaitDeadline(), list[str]()
     while True:
         with contextlib.suppress(Unavailable, DeadlineExceeded):

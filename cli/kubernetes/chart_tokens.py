@@ -4,8 +4,6 @@ The cluster keeps no record of revocations, so a ConfigMap has an entry for each
 token that has an entry but is not in the cluster was revoked or replaced.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The tokens for the chart's value ``csi.existingDirectories``, which the setup Job keeps equal to that list."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Mapping
 

@@ -1,12 +1,10 @@
 """The work of the chart's Jobs: preparing a cluster for its gateways, and the check before an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -16,7 +14,6 @@ from raftfs.models import ClusterStatus
 from raftfs_cli.kubernetes import chart_tokens
 from raftfs_cli.provisioning.reconciler import TEMPORARY_ERRORS
 
-T = TypeVar("T")
 Report = Callable[[str], None]
 
 _WITNESS_COPIES: Final = 2
@@ -59,7 +56,7 @@ async def _name_witness(client: AsyncClient, witness: str, report: Report) -> No
         report(f"made {witness} the witness")
 
 
-async def retry_while_unavailable(step: Callable[[], Awaitable[T]], report: Report) -> T:
+async def retry_while_unavailable[T](step: Callable[[], Awaitable[T]], report: Report) -> T:
     """There is no deadline, because the members may wait for their volumes for any length of time."""
     while True:
         try:

@@ -1,7 +1,5 @@
 """Builds the chart's Secrets from a directory that the user keeps, and creates the files that it lacks."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

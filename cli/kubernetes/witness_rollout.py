@@ -4,8 +4,6 @@ Kubernetes updates two StatefulSets at the same time, which would stop two of th
 therefore has the update strategy OnDelete, and this module evicts its pod when that is safe.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.client import AsyncClient

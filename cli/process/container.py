@@ -3,12 +3,12 @@
 The health check runs this module every few seconds, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping
 from typing import Final, NoReturn
+lazy import ssl
+lazy from urllib.request import urlopen
 
 NODE_CONFIG: Final = "/etc/raftfs/node.toml"
 NODE_HEALTH_URL: Final = "http://127.0.0.1:7401/livez"
@@ -54,9 +54,6 @@ def _warn(text: str) -> None:
 
 
 def _check_health() -> None:
-    import ssl
-    from urllib.request import urlopen
-
     url = health_url(os.environ, has_node_config=os.path.lexists(NODE_CONFIG))
     context = ssl.create_default_context(cafile=os.environ.get("RAFTFS_CA")) if url.startswith("https") else None
     if context is not None:  # as in ``tls.verifying_context``

@@ -1,21 +1,18 @@
 """Loads the configuration and runs a server in this process, for ``node run`` and ``frontend run``. For a fast start,
 this module avoids typer and imports only what the chosen server needs."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import asyncio
 
 from raftfs import config_warnings
 from raftfs.errors import InvalidRequest
 from raftfs_cli.process.startup import gc_paused
-
-if TYPE_CHECKING:
-    from raftfs.server.frontend import Frontend
-    from raftfs.server.node import Node
+lazy from raftfs.server.node import Node
+lazy from raftfs_cli.process.saved_config import keep_or_adopt, wait_until_safe_to_restart
 
 _SAVED_CONFIG_VARIABLE: Final = "RAFTFS_SAVED_CONFIG"
 
@@ -35,8 +32,6 @@ def run_node(
 
         kept = None
         if saved := os.environ.get(_SAVED_CONFIG_VARIABLE):
-            from raftfs_cli.process.saved_config import keep_or_adopt
-
             kept = keep_or_adopt(config, Path(saved), node_id)
         values = kept or NodeConfig.load(config, id=node_id, s3_url=s3_url)
 
@@ -52,10 +47,6 @@ def run_node(
 
 async def _run_until_config_can_change(node: Node) -> None:
     """Return, so that the service manager restarts the node with the new configuration, once that is safe."""
-    import asyncio
-
-    from raftfs_cli.process.saved_config import wait_until_safe_to_restart
-
     tasks = [asyncio.create_task(node.wait()), asyncio.create_task(wait_until_safe_to_restart(node.config))]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -73,8 +64,6 @@ def run_frontend(
     """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. ``workers``
     overrides its key, unless it is 0. Raises ConfigError and InvalidRequest."""
     with gc_paused():
-        import asyncio
-
         from raftfs.config import FrontendConfig
         from raftfs.server.frontend import Frontend
         from raftfs_cli.process.serving import set_up_logging

@@ -1,8 +1,6 @@
 """Chooses the number of workers from the CPUs and memory that this process may use, which in a container or a systemd
 unit can be a small part of the machine."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys

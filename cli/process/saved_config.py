@@ -4,8 +4,6 @@ A member saves the configuration that it starts with, and adopts a different one
 The Helm chart enables this with RAFTFS_SAVED_CONFIG; see docs/design/kubernetes.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import logging
@@ -79,7 +77,7 @@ def _read_keys(path: Path) -> dict[str, Any]:
     """Return no keys for a missing or malformed file. Loading that file reports the reason."""
     try:
         return tomllib.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 
@@ -110,5 +108,5 @@ def _is_ready(url: str, config: NodeConfig) -> bool:
         with closing(connection):
             connection.request("GET", "/readyz?complete")
             return connection.getresponse().status == http.HTTPStatus.OK
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False

@@ -1,7 +1,5 @@
 """Runs one server in the foreground: logging, start-up, signal handling, systemd notifications and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -12,13 +10,16 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
+
+lazy import uvloop
 
 from raftfs.common import process_tuning
 from raftfs.common.workers import current_worker, worker_index
 from raftfs.errors import RaftfsError
 from raftfs_cli.process.systemd import SystemdNotifier
 from raftfs_cli.terminal.journald import StderrHandler
+lazy from raftfs.common.net.loop_errors import log_loop_error
 
 log = logging.getLogger("raftfs")
 
@@ -45,10 +46,7 @@ class ManagedServer(Protocol):
         """Reload the certificate files on SIGHUP. If they are invalid, log an error and keep the old certificates."""
 
 
-Server = TypeVar("Server", bound=ManagedServer)
-
-
-def serve(
+def serve[Server: ManagedServer](
     server: Server,
     end: Callable[[Server], Awaitable[object]],
     exit_with_stdin: bool,
@@ -56,24 +54,20 @@ def serve(
 ) -> None:
     """Run ``server`` until the coroutine ``end(server)`` returns or a signal arrives. A worker reports to its
     ``supervisor`` instead of systemd."""
-    import uvloop
-
-    from raftfs.common.net.loop_errors import log_loop_error
-
     process_tuning.raise_open_file_limit()
     process_tuning.tune_malloc()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.get_loop().set_exception_handler(log_loop_error)
             runner.run(_run_until_signal(server, end, exit_with_stdin, supervisor))
-    except (RaftfsError, OSError):
+    except RaftfsError, OSError:
         raise
     except Exception:
         log.exception("the server failed")  # include the traceback, because this goes to a log
         raise
 
 
-async def _run_until_signal(
+async def _run_until_signal[Server: ManagedServer](
     server: Server,
     end: Callable[[Server], Awaitable[object]],
     exit_with_stdin: bool,
@@ -112,7 +106,7 @@ async def _run_until_signal(
                 raise
 
 
-async def _serve_and_notify_systemd(
+async def _serve_and_notify_systemd[Server: ManagedServer](
     manager: SystemdNotifier, running: Server, end: Callable[[Server], Awaitable[object]]
 ) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload_certificates, manager, running)

@@ -4,8 +4,6 @@ Nothing here may change how a library behaves, such as by editing the environmen
 all code that uses the library would have to know about it.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

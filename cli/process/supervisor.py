@@ -4,8 +4,6 @@ The supervisor handles no requests. It has no threads and no event loop, so it c
 report to it with the notifications that a single process sends to systemd.
 """
 
-from __future__ import annotations
-
 import ctypes
 import logging
 import os

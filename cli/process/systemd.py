@@ -4,8 +4,6 @@ Each is a datagram of ``KEY=value`` lines to ``NOTIFY_SOCKET``; nothing is sent 
 notification must never block the server, so it is dropped if the socket cannot accept it immediately.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Makes SIGTERM and SIGHUP run the same cleanup as Ctrl-C, so that no partial files are left behind."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -9,11 +7,9 @@ import sys
 import threading
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from raftfs_cli.process.startup import is_cli_process
-
-T = TypeVar("T")
 
 _TERMINATION_SIGNALS = [signal.SIGTERM]  # not SIGQUIT, which is meant for a hung program
 if sys.platform != "win32":
@@ -45,7 +41,7 @@ def _exit_on_signal(number: int, frame: object = None) -> NoReturn:
     raise SystemExit(128 + number)
 
 
-def run_cancelling_on_signal(work: Coroutine[Any, Any, T]) -> T:
+def run_cancelling_on_signal[T](work: Coroutine[Any, Any, T]) -> T:
     """Like ``asyncio.run``, but in a CLI process SIGINT, SIGTERM and SIGHUP cancel ``work``."""
     if not is_cli_process() or sys.platform == "win32":  # Windows event loops support only Ctrl-C
         return asyncio.run(work)

@@ -1,7 +1,5 @@
 """Runs a frontend or gateway in one process, or in several workers that share its port."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
@@ -9,7 +7,7 @@ from typing import NamedTuple
 from raftfs.common.http.server import bind_for_workers
 from raftfs.common.workers import WorkerGroup, worker_index
 from raftfs_cli.process.resources import choose_worker_count
-from raftfs_cli.process.serving import Server, serve, set_up_logging
+from raftfs_cli.process.serving import ManagedServer, serve, set_up_logging
 from raftfs_cli.process.startup import is_cli_process
 from raftfs_cli.process.supervisor import Supervisor
 from raftfs_cli.process.systemd import SystemdNotifier
@@ -26,7 +24,7 @@ class ProcessOptions(NamedTuple):
     log_level: str = "INFO"
 
 
-def serve_in_workers(
+def serve_in_workers[Server: ManagedServer](
     create_server: Callable[[], Server], end: Callable[[Server], Awaitable[object]], options: ProcessOptions
 ) -> None:
     """Like ``serve``, but each worker runs its own server. The caller must not have started any thread, and must leave

@@ -1,7 +1,5 @@
 """The contents of an apply file, as pydantic models. docs/how-to/apply.md describes the keys."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections import Counter

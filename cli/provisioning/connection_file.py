@@ -1,7 +1,5 @@
 """Changes the file of named connections, which ``raftfs.client.connections`` reads."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,11 +1,8 @@
 """The steps of ``raftfs apply`` for S3 keys, tokens, access policies, users and service accounts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
-from typing import TypeVar
 
 from raftfs import errors
 from raftfs.client import AsyncClient
@@ -24,7 +21,6 @@ from raftfs_cli.provisioning.apply_file import (
     UserSpec,
 )
 
-T = TypeVar("T")
 _Write = Callable[[], Awaitable[object]]
 
 
@@ -176,7 +172,7 @@ async def list_tokens_with_hashes(client: AsyncClient) -> list[TokenEntry]:
     return (await client._fetch_json(request, TokenList)).tokens
 
 
-async def _unless_missing(lookup: Awaitable[T]) -> T | None:
+async def _unless_missing[T](lookup: Awaitable[T]) -> T | None:
     try:
         return await lookup
     except errors.NotFound:

@@ -1,7 +1,5 @@
 """Builds the desired state of ``raftfs serve`` from environment variables and an optional apply file."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Applies the desired state to nodes of releases up to 0.4.1."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -16,7 +14,7 @@ async def create_bucket_or_directory(client: AsyncClient, path: str, create: Cal
     """Create a bucket. Up to release 0.4.1, a new one has no default settings, so a plain directory is enough."""
     try:
         await create()
-    except (UpgradeUnfinished, InvalidRequest):
+    except UpgradeUnfinished, InvalidRequest:
         if ((await client.admin.cluster.status()).format or 0) >= Since.EXPENDABLE_HISTORY:
             raise
         await client.mkdir(path, parents=True)

@@ -1,8 +1,6 @@
 """Makes a cluster match an apply file. Each step reads the present state and writes only if that differs. The writes
 are idempotent or conditional, and a step that loses a race is repeated, so concurrent runs are safe."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator

@@ -3,8 +3,6 @@
 The gateway starts only when the store matches the desired state, so its health URLs cannot succeed any earlier.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,19 +1,13 @@
 """Describes the settings and usage of a bucket, for ``raftfs bucket``."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.common.wording import plural
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.history_policy import describe_policy
 from raftfs_cli.terminal.public_access import describe_bucket_access
-
-if TYPE_CHECKING:
-    from raftfs.models import Quota
-    from raftfs.models.buckets import Bucket, NotificationRule, PublicAccessBlock
-    from raftfs.models.object_lock import ObjectLockConfig
-    from raftfs.models.public_access import PublicAccess
+lazy from raftfs.models import Quota
+lazy from raftfs.models.buckets import Bucket, NotificationRule, PublicAccessBlock
+lazy from raftfs.models.object_lock import ObjectLockConfig
+lazy from raftfs.models.public_access import PublicAccess
 
 
 def describe_bucket(bucket: Bucket, access: PublicAccess | None) -> list[str]:

@@ -1,7 +1,5 @@
 """Asks before a command destroys more than its user may expect. Scripts are never asked, so they keep working."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

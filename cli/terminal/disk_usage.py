@@ -1,15 +1,11 @@
 """The table of what uses each member's disk."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.models.monitoring import MemberUsage
+lazy from raftfs.models.monitoring import MemberUsage
 
 _SHOWN_IF_EMPTY: Final = ("files", "history", "snapshots", "uploads")
 _OLD_S: Final = 10  # the age from which a measurement is pointed out as an earlier one

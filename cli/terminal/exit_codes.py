@@ -1,7 +1,5 @@
 """The exit codes of the ``raftfs`` command, which are documented in ``docs/reference/cli.md``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import errors

@@ -1,7 +1,5 @@
 """Printing of store file names."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Protocol
 

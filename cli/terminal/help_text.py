@@ -3,8 +3,6 @@
 Typer's own formatter leaves too little width for the descriptions.
 """
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from collections.abc import Iterable, Iterator

@@ -1,8 +1,6 @@
 """The texts of ``raftfs help`` that describe no single command. They are constants, so that printing them imports no
 command; the tests check them against the parser."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftfs_cli.terminal import exit_codes

@@ -1,14 +1,8 @@
 """Describes a history policy, for ``raftfs bucket``, ``history-policy`` and ``apply``."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.common.amounts import format_duration
 from raftfs.common.wording import plural
-
-if TYPE_CHECKING:
-    from raftfs.models.buckets import HistoryPolicy
+lazy from raftfs.models.buckets import HistoryPolicy
 
 
 def describe_policy(policy: HistoryPolicy | None) -> str:

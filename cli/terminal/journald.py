@@ -1,7 +1,5 @@
 """Priorities for the lines that systemd's journal reads from standard error, so that ``journalctl -p`` finds them."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
@@ -26,7 +24,7 @@ def _is_stderr_the_journal() -> bool:
         return False
     try:
         stream = os.fstat(sys.stderr.fileno())
-    except (OSError, ValueError):  # it is closed, or not a file
+    except OSError, ValueError:  # it is closed, or not a file
         return False
     return journal == f"{stream.st_dev}:{stream.st_ino}"
 

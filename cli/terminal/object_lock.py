@@ -1,14 +1,8 @@
 """Describes the object lock of a version, for ``raftfs stat``, ``history`` and ``retention``."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.limits import RETAIN_UNTIL_MS_MAX
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.models import ObjectLock
+lazy from raftfs.models import ObjectLock
 
 
 def describe_lock(lock: ObjectLock | None) -> str:

@@ -1,7 +1,5 @@
 """Reports the paths in the store that a command had to leave out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

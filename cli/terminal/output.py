@@ -1,7 +1,5 @@
 """Command output: results go to standard output as text or JSON, and messages and errors go to standard error."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -15,6 +13,7 @@ from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
 import typer
+lazy from pydantic import BaseModel, ValidationError
 
 from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.common.wording import describe_decode_error
@@ -23,6 +22,8 @@ from raftfs.compatibility.client_only import explain_import_error
 from raftfs.errors import ConfigError, NotTrusted, RaftfsError, Unauthorized, Unavailable
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable
+lazy from raftfs.models.validation import wrong_fields
+lazy from raftfs_cli.terminal.journald import add_priority
 
 DEV_UP_HINT: Final = "`raftfs dev up` starts a cluster on this machine"
 
@@ -167,8 +168,6 @@ def utc_date(ms: int | None) -> str:
 
 def report_error(error: BaseException) -> int:
     """Print an error as one line or as a JSON problem, and return its exit code."""
-    from raftfs_cli.terminal.journald import add_priority  # logging is slow to import
-
     code, problem = _exit_code_and_error_json(error)
     if problem is None:
         return code
@@ -222,13 +221,9 @@ def _exit_code_and_error_json(error: BaseException) -> tuple[int, dict[str, Any]
 
 def _describe_unexpected_error(error: BaseException) -> str:
     """Describe an unexpected error in one line, without the wording of pydantic or msgspec for validation errors."""
-    if "pydantic" in sys.modules:  # otherwise pydantic cannot be the source, and importing it is slow
-        from pydantic import BaseModel, ValidationError
-
-        from raftfs.models.validation import wrong_fields
-
-        if isinstance(error, ValidationError):
-            return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
+    # Unless pydantic is loaded, it cannot be the source, and importing it is slow.
+    if "pydantic" in sys.modules and isinstance(error, ValidationError):
+        return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
     if type(error).__module__.startswith("msgspec"):
         return f"invalid data: {describe_decode_error(error)}"
     return f"{type(error).__name__}: {error}"

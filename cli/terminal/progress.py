@@ -1,7 +1,5 @@
 """Transfer progress: a bar on a terminal, or one line per finished file in a pipe."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

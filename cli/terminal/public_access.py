@@ -1,21 +1,17 @@
 """Says whether a path is public, and why. The nodes decide that; see ``raftfs.server.service.public_sources``."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.common.wording import plural
 from raftfs.errors import RaftfsError
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Entry
-    from raftfs.models.public_access import PublicAccess, PublicSource
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Entry
+lazy from raftfs.models.public_access import PublicAccess, PublicEntry, PublicSource, in_effect
 
 SEARCH_S: Final = 2.0
 """For how long a command searches a directory's files for an ACL."""
@@ -70,8 +66,6 @@ class PublicTally:
 
     def count(self, entry: Entry) -> bool:
         """Return True if the entry is public. Without sources, as in a listing of the past, its ACL decides."""
-        from raftfs.models.public_access import PublicEntry, in_effect
-
         if not isinstance(entry, PublicEntry):
             return entry.public
         effective = in_effect(entry.public_sources)

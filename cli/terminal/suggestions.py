@@ -1,7 +1,5 @@
 """Suggestions for unknown commands, including the command names of other tools."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Final

@@ -1,22 +1,20 @@
 """Reports the files that a mount has not saved, after it was unmounted."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final
+
+lazy from raftfs.interfaces.mount.content.unsaved_files import (
+    default_unsaved_directory,
+    list_unsaved,
+    wait_for_mount_exit,
+)
 
 _EXIT_TIMEOUT_S: Final = 10.0
 
 
 def wait_and_describe_unsaved(mount_point: Path) -> list[str]:
     """Wait for the process of an unmounted directory to exit, and return a line for each file that it has not saved."""
-    from raftfs.interfaces.mount.content.unsaved_files import (
-        default_unsaved_directory,
-        list_unsaved,
-        wait_for_mount_exit,
-    )
-
     directory = default_unsaved_directory()
     unsaved = []
     # The process knows its mount point as it was typed, which may be without the symbolic links and `..` of this path.

@@ -41,7 +41,7 @@ def work(fs: raftfs.Client, stop: threading.Event) -> None:
         for job in jobs.entries:
             try:
                 run_job(fs, job.path)
-            except (errors.LeaseHeld, errors.NotFound):
+            except errors.LeaseHeld, errors.NotFound:
                 pass  # another worker is running the job, or has finished it
             except (errors.LeaseLost, errors.PreconditionFailed) as error:
                 log.warning("%s: %s", job.name, error)  # this worker was too slow, or the job was replaced

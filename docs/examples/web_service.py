@@ -45,9 +45,9 @@ async def translate_errors(request: web.Request, handler: Handler) -> web.Stream
         return await handler(request)
     except FileNotFoundError:
         raise web.HTTPNotFound from None
-    except (raftfs.errors.InvalidPath, ConnectionResetError):  # the latter if the sender disconnects
+    except raftfs.errors.InvalidPath, ConnectionResetError:  # the latter if the sender disconnects
         raise web.HTTPBadRequest from None
-    except (raftfs.errors.Unavailable, raftfs.errors.DeadlineExceeded):  # the client has already retried on every node
+    except raftfs.errors.Unavailable, raftfs.errors.DeadlineExceeded:  # the client has already retried on every node
         raise web.HTTPServiceUnavailable from None
     except raftfs.errors.UnknownOutcome:  # the change may have been applied
         raise web.HTTPGatewayTimeout from None

@@ -4,8 +4,6 @@ Each part lies between the comments ``<!-- made by ...: NAME -->`` and ``<!-- en
 docs.references`` regenerates the parts, and a test checks that they are up to date. Start reading at ``PARTS``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import partial

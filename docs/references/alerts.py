@@ -1,7 +1,5 @@
 """The rules of deploy/prometheus/alerts.yml as a table."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

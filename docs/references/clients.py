@@ -1,7 +1,5 @@
 """The methods of the clients: the file methods by task, then the namespaces, then the earlier names."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterator

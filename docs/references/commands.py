@@ -1,7 +1,5 @@
 """The commands with their arguments and options, as ``--help`` shows them."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 from typing import Any
@@ -10,7 +8,7 @@ import typer
 
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs_cli.arguments import connection
-from raftfs_cli.main import app
+from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import help_text, help_topics
 
 ALIASES = {

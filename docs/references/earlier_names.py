@@ -1,7 +1,5 @@
 """The type stub for the earlier names of client methods, from the source of the methods that implement them."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys
@@ -13,7 +11,7 @@ from typing import Any
 
 import raftfs
 from raftfs.client.api.namespace import CALLS
-from raftfs.common.lazy_imports import import_lazy_modules
+from raftfs.common.lazy_imports import resolve_lazy_imports
 from raftfs.compatibility import earlier_names
 from raftfs.compatibility.earlier_methods import NAMESPACE_NAMES
 
@@ -141,7 +139,7 @@ def _import_statements(module: str) -> dict[str, str]:
 
 def render_stub() -> str:
     clients = {"Async": raftfs.AsyncClient, "Blocking": raftfs.Client}
-    import_lazy_modules()
+    resolve_lazy_imports()
     hidden = {name for name in earlier_names.HIDDEN_NAMES if not name.startswith("_")}
     shared = {name for name in hidden if inspect.ismethod(getattr(raftfs.AsyncClient, name))}
     stub = _Stub()

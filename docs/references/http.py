@@ -1,7 +1,5 @@
 """The routes, headers, errors and JSON objects of the HTTP API, from the declarations behind ``/openapi.json``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any

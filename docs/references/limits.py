@@ -1,7 +1,5 @@
 """The limits that users can encounter, with their values from raftfs/limits.py."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from docs.references.markdown import join, table

@@ -1,7 +1,5 @@
 """Helpers that generate Markdown which renders the same on a code host and in Sphinx."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

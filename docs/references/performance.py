@@ -1,7 +1,5 @@
 """Renders the benchmark results that are saved in ``docs/performance``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 

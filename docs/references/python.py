@@ -1,7 +1,5 @@
 """The classes, functions and errors of the library, from their signatures and docstrings."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re
@@ -139,7 +137,7 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
                     yield ast.unparse(target).removeprefix("self."), kind, words
         for name, value in vars(base).items():
             if isinstance(value, property) and not name.startswith("_") and value.__doc__:
-                yield name, str(value.fget.__annotations__.get("return", "")), inspect.cleandoc(value.__doc__)
+                yield name, _format_type(value.fget.__annotations__["return"]), inspect.cleandoc(value.__doc__)
 
 
 def _docstring_text(node: ast.stmt | None) -> str:
@@ -171,10 +169,7 @@ def render_callable(call: Callable[..., Any], name: str) -> str:
 
 def _format_signature(call: Callable[..., Any], name: str) -> str:
     """Format a signature as in source code, with one parameter per line if it is long."""
-    try:
-        signature = inspect.signature(call, eval_str=True)
-    except NameError:  # a name that only the type checker imports
-        signature = inspect.signature(call)
+    signature = inspect.signature(call, eval_str=True)
     arguments, star = [], False
     for each in signature.parameters.values():
         if each.name == "self":
@@ -210,7 +205,7 @@ def _format_parameter(parameter: inspect.Parameter) -> str:
 
 
 def _format_type(kind: Any) -> str:
-    """Format a type as in source code, identically on every Python version."""
+    """Format a type as in source code."""
     if isinstance(kind, str):
         return _LAZY_PACKAGE_PATH.sub("", kind)
     if isinstance(kind, list):

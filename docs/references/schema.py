@@ -1,7 +1,5 @@
 """The schema of the state database in the newest data format, and the invariants that its tables declare."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The keys of a configuration file, from the fields of raftfs/config.py."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

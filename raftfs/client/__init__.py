@@ -8,82 +8,49 @@ visible, or a write with an unknown outcome is reported as failed. This package 
 its own modules lazily.
 """
 
-from importlib import import_module
-from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+lazy from raftfs.client import options as options
+lazy from raftfs.client.api.compose import Held, Slice
+lazy from raftfs.client.api.file_objects.open_files import AsyncTextWriter, AsyncWriter
+lazy from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
+lazy from raftfs.client.api.leases import AsyncLease, HeldLease
+lazy from raftfs.client.api.transact import AsyncReadingTransaction, ReadingTransaction
+lazy from raftfs.client.api.transactions import Transaction
+lazy from raftfs.client.api.transfer import BothSummary, RestoreSummary, SyncSummary, TreeSummary
+lazy from raftfs.client.api.watching import AsyncWatch
+lazy from raftfs.client.async_client import AsyncClient
+lazy from raftfs.client.blocking.client import Client, connect
+lazy from raftfs.client.blocking.iterators import Watch
+lazy from raftfs.client.blocking.open_files import ReadWriteFile, WritableFile, WritableTextFile
+lazy from raftfs.client.blocking.reader import ReadableFile, ReadableTextFile
+lazy from raftfs.client.options import Options
+lazy from raftfs.client.progress import Progress
 
-if TYPE_CHECKING:
-    from raftfs.client import options as options
-    from raftfs.client.api.compose import Held as Held
-    from raftfs.client.api.compose import Slice as Slice
-    from raftfs.client.api.file_objects.open_files import AsyncTextWriter as AsyncTextWriter
-    from raftfs.client.api.file_objects.open_files import AsyncWriter as AsyncWriter
-    from raftfs.client.api.file_objects.readers import AsyncReader as AsyncReader
-    from raftfs.client.api.file_objects.readers import AsyncTextReader as AsyncTextReader
-    from raftfs.client.api.leases import AsyncLease as AsyncLease
-    from raftfs.client.api.leases import HeldLease as HeldLease
-    from raftfs.client.api.transact import AsyncReadingTransaction as AsyncReadingTransaction
-    from raftfs.client.api.transact import ReadingTransaction as ReadingTransaction
-    from raftfs.client.api.transactions import Transaction as Transaction
-    from raftfs.client.api.transfer import BothSummary as BothSummary
-    from raftfs.client.api.transfer import RestoreSummary as RestoreSummary
-    from raftfs.client.api.transfer import SyncSummary as SyncSummary
-    from raftfs.client.api.transfer import TreeSummary as TreeSummary
-    from raftfs.client.api.watching import AsyncWatch as AsyncWatch
-    from raftfs.client.async_client import AsyncClient as AsyncClient
-    from raftfs.client.blocking.client import Client as Client
-    from raftfs.client.blocking.client import connect as connect
-    from raftfs.client.blocking.iterators import Watch as Watch
-    from raftfs.client.blocking.open_files import ReadWriteFile as ReadWriteFile
-    from raftfs.client.blocking.open_files import WritableFile as WritableFile
-    from raftfs.client.blocking.open_files import WritableTextFile as WritableTextFile
-    from raftfs.client.blocking.reader import ReadableFile as ReadableFile
-    from raftfs.client.blocking.reader import ReadableTextFile as ReadableTextFile
-    from raftfs.client.options import Options as Options
-    from raftfs.client.progress import Progress as Progress
-
-_MODULES = {
-    "AsyncClient": "async_client",
-    "AsyncLease": "api.leases",
-    "AsyncReader": "api.file_objects.readers",
-    "AsyncReadingTransaction": "api.transact",
-    "AsyncTextReader": "api.file_objects.readers",
-    "AsyncTextWriter": "api.file_objects.open_files",
-    "AsyncWatch": "api.watching",
-    "AsyncWriter": "api.file_objects.open_files",
-    "BothSummary": "api.transfer",
-    "Client": "blocking.client",
-    "Held": "api.compose",
-    "HeldLease": "api.leases",
-    "Options": "options",
-    "Progress": "progress",
-    "ReadableFile": "blocking.reader",
-    "ReadableTextFile": "blocking.reader",
-    "ReadingTransaction": "api.transact",
-    "ReadWriteFile": "blocking.open_files",
-    "RestoreSummary": "api.transfer",
-    "Slice": "api.compose",
-    "SyncSummary": "api.transfer",
-    "Transaction": "api.transactions",
-    "TreeSummary": "api.transfer",
-    "Watch": "blocking.iterators",
-    "WritableFile": "blocking.open_files",
-    "WritableTextFile": "blocking.open_files",
-    "connect": "blocking.client",
-}
-__all__ = [*_MODULES]
-
-
-if not TYPE_CHECKING:  # type checkers would accept every misspelled name
-
-    def __getattr__(name: str) -> Any:
-        if name in _MODULES:
-            return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
-        # After `import raftfs.client`, programs may use `raftfs.client.options` without importing it.
-        if name.startswith("_") or find_spec(f"{__name__}.{name}") is None:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return import_module(f"{__name__}.{name}")
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+__all__ = [
+    "AsyncClient",
+    "AsyncLease",
+    "AsyncReader",
+    "AsyncReadingTransaction",
+    "AsyncTextReader",
+    "AsyncTextWriter",
+    "AsyncWatch",
+    "AsyncWriter",
+    "BothSummary",
+    "Client",
+    "Held",
+    "HeldLease",
+    "Options",
+    "Progress",
+    "ReadWriteFile",
+    "ReadableFile",
+    "ReadableTextFile",
+    "ReadingTransaction",
+    "RestoreSummary",
+    "Slice",
+    "SyncSummary",
+    "Transaction",
+    "TreeSummary",
+    "Watch",
+    "WritableFile",
+    "WritableTextFile",
+    "connect",
+]

@@ -1,7 +1,5 @@
 """Types of arguments, and errors that name the argument whose type is wrong."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys

@@ -1,13 +1,11 @@
 """``AsyncClient``, the asyncio client. It adds file and tree transfers and the namespaces to ``api``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from inspect import iscoroutinefunction
 from os import PathLike
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeVar, cast
+from typing import IO, TYPE_CHECKING, Any, cast
 
 from raftfs import limits
 from raftfs.client import api
@@ -47,8 +45,7 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Consistency, Entry, ObjectLockRequest
-
-T = TypeVar("T")
+lazy from raftfs.common import name_hints
 
 
 class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
@@ -96,11 +93,9 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            from raftfs.common import name_hints  # kept out of a client's start-up
-
             return name_hints.reject_or_delegate(AsyncClient, self, name, name_hints.CLIENT)
 
-    async def transact(
+    async def transact[T](
         self,
         function: Callable[[api.transact.AsyncReadingTransaction], Awaitable[T]],
         *,

@@ -3,8 +3,6 @@
 Many of them are also iterable, but by lines, and a line can be as large as the file. So ``read`` takes precedence.
 """
 
-from __future__ import annotations
-
 import errno
 import inspect
 from collections.abc import AsyncIterable, AsyncIterator

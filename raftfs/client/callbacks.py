@@ -4,19 +4,15 @@ The event loop only queues a callback. The call then pauses at its next ``wait_f
 raises stops the call before it sends more data or another request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from raftfs.client.threads import call_soon_unless_closed, to_thread
 from raftfs.common.native_threads import Mailbox
-
-T = TypeVar("T")
 
 
 class QueuedCallback(NamedTuple):
@@ -56,7 +52,7 @@ class CallbackRelay:
 
         return relay
 
-    async def run(self, call: Coroutine[Any, Any, T]) -> T:
+    async def run[T](self, call: Coroutine[Any, Any, T]) -> T:
         _current_relay.set(self)
         try:
             return await call
@@ -75,7 +71,7 @@ class CallbackRelay:
 _current_relay: ContextVar[CallbackRelay | None] = ContextVar("current_relay", default=None)
 
 
-async def call_for_result(callback: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
+async def call_for_result[T](callback: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
     """Call a function, a coroutine function or a relayed callback, and return its result."""
     result: object = callback(*arguments)
     if isinstance(result, _CallbackResult):
@@ -92,7 +88,7 @@ async def wait_for_callbacks() -> None:
         await relay.wait()
 
 
-async def run_callers_code(call: Callable[..., T], *arguments: object) -> T:
+async def run_callers_code[T](call: Callable[..., T], *arguments: object) -> T:
     """Run a blocking function that uses the caller's file or iterable: on the calling thread of ``Client``, whose
     database connections and context it may need, and for ``AsyncClient`` on a worker thread."""
     relay = _current_relay.get()

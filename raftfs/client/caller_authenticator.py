@@ -1,7 +1,5 @@
 """Authenticates WebDAV clients and scrapers of metrics, whose token a gateway forwards to the nodes."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import logging
@@ -66,7 +64,7 @@ class CallerAuthenticator:
         """Return the reason why the cluster is not responding, or None if it responds."""
         try:
             await (self.own_client or self._without_token).probe_readiness(_READY_TIMEOUT_S)
-        except (Unauthorized, Forbidden):
+        except Unauthorized, Forbidden:
             return None  # a rejection is a response, so the cluster is up
         except RaftfsError as error:
             return error.detail
@@ -86,5 +84,5 @@ def _extract_token(authorization: str) -> str | None:
         return None
     try:
         return base64.b64decode(given, validate=True).decode().partition(":")[2].strip()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return None

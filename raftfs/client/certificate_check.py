@@ -5,15 +5,13 @@ be a proxy that hides the metrics, and ``s3_url`` may be unreachable from here. 
 so a server that cannot be checked gets a note instead of a finding.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -22,9 +20,7 @@ from raftfs.diagnosis.certificates import find_certificate_problems, make_expiry
 from raftfs.errors import NotTrusted, RaftfsError
 from raftfs.models import CertificateReport
 from raftfs.models.buckets import S3Address
-
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
+lazy from raftfs.client.async_client import AsyncClient
 
 _SAMPLE: Final = re.compile(  # not for the listeners of nodes, whose status has their certificates
     r'^raftfs_certificate_(\w+)\{(?:cause=(".*"),)?listener="(frontend|nodes)"\} (\S+)$', re.MULTILINE

@@ -1,7 +1,5 @@
 """The metadata keys for S3 checksums, which are derived from a file's content."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftfs.common.disk.file_attributes import S3_SUMS

@@ -4,8 +4,6 @@ A connection supplies its address and its credentials together. Must never happe
 address, or those in the environment are sent to its address.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable
@@ -14,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from raftfs.client import environment
 from raftfs.errors import ConfigError
+lazy from raftfs.common.disk import toml_files
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_-]+")  # a single letter is a drive on Windows
 _URL_SCHEMES: Final = ("raftfs", "http", "https", "s3")
@@ -98,8 +97,6 @@ def load() -> SavedConnections:
         return SavedConnections()
     if not os.path.lexists(path):  # also for a service whose HOME is another user's
         return SavedConnections()
-    from raftfs.common.disk import toml_files  # slow, and the fast path of ``raftfs cat`` uses this module
-
     try:
         return _parse_file(toml_files.read(path))
     except (OSError, ValueError) as error:

@@ -1,11 +1,11 @@
 """``raftfs doctor``: runs the checks of ``raftfs.diagnosis`` from a client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from pydantic import BaseModel
 
 from raftfs import limits
 from raftfs.client.certificate_check import check_certificates
@@ -18,10 +18,7 @@ from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import MemberUsage
 from raftfs.models.replication import FollowStatus
 from raftfs.models.sign_in import Binding
-from raftfs.models.validation import Model
-
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
+lazy from raftfs.client.async_client import AsyncClient
 
 _TRANSFER_IDLE_S_MAX: Final = 10.0
 
@@ -70,7 +67,7 @@ class _ClientQueries:
     async def status_at(self, url: str) -> ClusterStatus:
         return await self.get_at(url, "/v1/cluster", ClusterStatus)
 
-    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
+    async def get_at[Model: BaseModel](self, url: str, target: str, model: type[Model]) -> Model:
         async with _connect_to(self._client, limits.DOCTOR_ASK_S_MAX, url) as own:
             return await own._fetch_json(Request("GET", target), model)
 

@@ -1,7 +1,5 @@
 """The environment variables that configure a client, and the default endpoint."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

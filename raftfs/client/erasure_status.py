@@ -1,7 +1,5 @@
 """Determines from the cluster status whether all members have erased the data of permanently deleted versions."""
 
-from __future__ import annotations
-
 from raftfs.errors import UpgradeUnfinished
 from raftfs.models import ClusterStatus
 

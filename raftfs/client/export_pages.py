@@ -1,16 +1,12 @@
 """The pages of a tree export as msgspec structs, which decode faster than the models in ``raftfs.models``."""
 
-from __future__ import annotations
-
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
 
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.wording import describe_decode_error
 from raftfs.errors import BadAnswer
-
-T = TypeVar("T")
 
 
 class TreeAuthor(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -77,7 +73,7 @@ def decode_page(body: bytes, url: str) -> TreePage:
     return _decode(_page_decoder, body, url)
 
 
-def _decode(decoder: msgspec.json.Decoder[T], body: bytes, url: str) -> T:
+def _decode[T](decoder: msgspec.json.Decoder[T], body: bytes, url: str) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

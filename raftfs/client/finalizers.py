@@ -3,8 +3,6 @@
 ``weakref.finalize`` runs before the functions that were registered earlier, such as the one that flushes log handlers.
 """
 
-from __future__ import annotations
-
 import atexit
 import sys
 import threading

@@ -5,8 +5,6 @@ a client is not redirected, because its token, open files and leases belong to t
 instead, for the duration of the test.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,27 +4,22 @@ They behave like generators, except that a cancelled step does not end them: a l
 batch is therefore fetched by a task of its own, which the next step waits for again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from typing import Any, ParamSpec, TypeVar, cast, get_args
+from typing import Any, cast, get_args
 
 from raftfs.client.signatures import copy_signature
 from raftfs.client.threads import call_soon_unless_closed
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-class BatchIterator(AsyncGenerator[T, None]):
+class BatchIterator[T](AsyncGenerator[T]):
     """Yields the items of ``batches``. It fetches a batch only when the previous one is used up."""
 
-    def __init__(self, batches: AsyncGenerator[list[T], None]) -> None:
-        self._batches: AsyncGenerator[list[T], None] | None = batches  # None once the iteration has ended
+    def __init__(self, batches: AsyncGenerator[list[T]]) -> None:
+        self._batches: AsyncGenerator[list[T]] | None = batches  # None once the iteration has ended
         self._items = deque[T]()  # ``Client`` takes them on the caller's thread
         self._fetching: asyncio.Task[bool] | None = None  # set until a step has seen its result
         self._has_started = False  # a batch has arrived
@@ -92,7 +87,7 @@ class BatchIterator(AsyncGenerator[T, None]):
         raise kind if error is None else error
 
 
-async def _append_next_batch(batches: AsyncGenerator[list[T], None], items: deque[T]) -> bool:
+async def _append_next_batch[T](batches: AsyncGenerator[list[T]], items: deque[T]) -> bool:
     batch = await anext(batches, None)
     items.extend(batch or ())
     return batch is not None
@@ -103,12 +98,12 @@ def _discard(task: asyncio.Task[bool]) -> None:
         task.exception()  # otherwise asyncio would log it
 
 
-def flatten_batches(batches: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
+def flatten_batches[**P, T](batches: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
     """Turn an async generator function that yields lists into a function that returns a ``BatchIterator``."""
 
     @functools.wraps(batches)
     def items(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
-        return BatchIterator(cast("AsyncGenerator[list[T], None]", batches(*args, **kwargs)))
+        return BatchIterator(cast("AsyncGenerator[list[T]]", batches(*args, **kwargs)))
 
     (batch,) = get_args(inspect.signature(batches, eval_str=True).return_annotation)
     copy_signature(items, batches, AsyncIterator[get_args(batch)])  # type: ignore[misc]

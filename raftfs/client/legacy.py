@@ -1,7 +1,5 @@
 """Support for servers of releases up to 0.3.0 that is built from the client's own methods. See also ``api.legacy``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

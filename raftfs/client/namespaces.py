@@ -1,14 +1,12 @@
 """The namespaces of both clients. Each is named after a noun of the ``raftfs`` command, and its methods after verbs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, Self
 
 from raftfs.client import api, synchronization
 from raftfs.client.api.buckets import HistoryPolicies
 from raftfs.client.api.leases import Leases
-from raftfs.client.api.namespace import C, Namespace, declare_method
+from raftfs.client.api.namespace import Namespace, declare_method
 
 _METHODS_BY_MODULE: Final = {
     "api.admin.bindings": "binding_set binding_list binding_delete rejected_sign_ins",
@@ -64,11 +62,11 @@ class _Attribute:
 
 
 def _attribute(load: Callable[[], type[Namespace[Any]]]) -> Any:
-    """``load`` names the class through its package, which imports it on first use (``common.lazy_imports``)."""
+    """``load`` names the class through its package, which imports it on first use."""
     return _Attribute(load)
 
 
-class Admin(Namespace[C]):
+class Admin[C](Namespace[C]):
     """Cluster administration and access control."""
 
     cluster: api.admin.cluster.Cluster[C] = _attribute(lambda: api.admin.cluster.Cluster)

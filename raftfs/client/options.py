@@ -1,11 +1,9 @@
 """Client configuration. It is pure data, so that a client can be pickled and used after a fork."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
-from typing import Any, Final, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self, TypeAlias
 
 from yarl import URL
 
@@ -31,7 +29,6 @@ from raftfs.compatibility.earlier_names import EarlierNames
 from raftfs.errors import ConfigError, InvalidRequest
 
 StrPath: TypeAlias = str | os.PathLike[str]
-C = TypeVar("C", bound="Configured")
 
 
 class DefaultDeadline(float):
@@ -177,7 +174,7 @@ def mark_connection_as_implicit(saved: Connection) -> Connection:
     return saved._replace(endpoints=mark_as_implicit(resolve_endpoints(saved.endpoints)))
 
 
-def create_client_ignoring_env(kind: type[C], options: Options) -> C:
+def create_client_ignoring_env[C: "Configured"](kind: type[C], options: Options) -> C:
     """Create a client from ``options`` alone, because the environment may hold the token of another cluster."""
     client = kind.__new__(kind)
     client.options = options

@@ -1,7 +1,5 @@
 """Reads process information from /proc (see proc(5)). On macOS, ps(1) provides the subset that local clusters need."""
 
-from __future__ import annotations
-
 import calendar
 import os
 import subprocess
@@ -48,7 +46,7 @@ class Stat(NamedTuple):
     def _read_file(cls, file: Path) -> Self | None:
         try:
             text = file.read_text(encoding="utf-8", errors="replace")
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return None
         # The second field, the program name in parentheses, may contain any character, so split after its end.
         fields = text[text.rindex(")") + 2 :].split()

@@ -1,12 +1,15 @@
 """Progress reporting for transfers, to a callback or a terminal progress bar."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeAlias
+
+lazy from rich.console import Console
+lazy from rich.markup import escape
+lazy from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn, TransferSpeedColumn
+lazy from rich.progress import Progress as Bar
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +86,6 @@ def progress_reporter(progress: bool | ProgressCallback | None, title: str) -> I
 def progress_bar(name: Callable[[str], str], *, redirect_stdout: bool = True) -> Iterator[ProgressCallback]:
     """Show a progress bar on the terminal, and yield the callback that updates it. ``name`` returns the label for the
     current path. With ``redirect_stdout``, other output is printed above the bar, even if stdout is not a terminal."""
-    from rich.console import Console
-    from rich.markup import escape
-    from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn, TransferSpeedColumn
-    from rich.progress import Progress as Bar
-
     columns = (TextColumn("{task.description}"), BarColumn(), DownloadColumn(), TransferSpeedColumn())
     console = Console(stderr=True)
     with Bar(*columns, TimeRemainingColumn(), console=console, redirect_stdout=redirect_stdout) as shown:

@@ -1,15 +1,11 @@
 """Wrappers that keep the signature and docstring of a method, and explain a wrong use of it."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Any, NoReturn, ParamSpec, TypeVar, cast
+from typing import Any, NoReturn, cast
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
+lazy from raftfs.common.name_hints import missing_attribute
 
 
 def copy_signature(wrapper: Callable[..., Any], call: Callable[..., Any], returns: Any = None) -> None:
@@ -23,7 +19,7 @@ def copy_signature(wrapper: Callable[..., Any], call: Callable[..., Any], return
     wrapper.__signature__ = signature  # type: ignore[attr-defined]
 
 
-def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_with_usage_hint[**P, T](call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function. If the arguments do not match its signature, add the valid parameter names to the TypeError."""
     try:
         return call(*args, **kwargs)
@@ -36,7 +32,7 @@ def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs
         raise TypeError(f"{name}() {wrong}; it takes {known}") from None
 
 
-def listing_arguments(method: F) -> F:
+def listing_arguments[F: Callable[..., Any]](method: F) -> F:
     """Add the names of the parameters to the TypeError for a call that does not match the method's signature."""
 
     @functools.wraps(method)
@@ -73,8 +69,6 @@ class _Unentered:
     def __getattr__(self, name: str) -> NoReturn:
         if name.startswith("_"):
             raise AttributeError(name)
-        from raftfs.common.name_hints import missing_attribute
-
         raise missing_attribute(self._kind, name, self._usage)
 
 
@@ -97,7 +91,7 @@ class _AsyncBlock(_Unentered):
         return await self._manager.__aexit__(*error)
 
 
-def needing_with(usage: str) -> Callable[[F], F]:
+def needing_with[F: Callable[..., Any]](usage: str) -> Callable[[F], F]:
     """Decorate a method that returns a context manager. ``usage`` is the ``with`` statement that errors suggest."""
     block = _AsyncBlock if usage.startswith("async ") else _Block
 

@@ -4,8 +4,6 @@ named connection.
 A session is used only with the URLs at which its owner signed in, and only while the same cluster responds there.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable
@@ -46,7 +44,7 @@ def load_all() -> list[StoredSession]:
     """Return the stored sessions, without those that are unreadable or corrupt."""
     try:
         files = sorted(_directory().glob("*.json"))
-    except (OSError, RuntimeError):  # RuntimeError: the user has no home directory
+    except OSError, RuntimeError:  # RuntimeError: the user has no home directory
         return []
     return [session for file in files if (session := _load(file)) is not None]
 
@@ -80,5 +78,5 @@ def _load(file: Path) -> StoredSession | None:
         session = StoredSession(*(fields[name] for name in StoredSession._fields))
         is_valid = all(isinstance(text, str) for text in (session.cluster, *session.endpoints))
         return session if is_valid and digest_of(session.token) else None
-    except (OSError, LookupError, RecursionError, TypeError, ValueError):
+    except OSError, LookupError, RecursionError, TypeError, ValueError:
         return None

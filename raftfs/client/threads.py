@@ -5,12 +5,10 @@ work that changes local files, or uses something that the caller closes or unloc
 may block indefinitely, such as reading a pipe.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Final, ParamSpec, Protocol, TypeVar
+from typing import Final, Protocol
 
 from raftfs.common.thread_pool import ThreadPools
 
@@ -18,10 +16,6 @@ from raftfs.common.thread_pool import ThreadPools
 class _Closeable(Protocol):
     def close(self) -> object: ...
 
-
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R", bound=_Closeable | None)
 
 _THREADS_MAX: Final = 1024  # far more than a client's transfers, so that a stalled pipe or file delays no other call
 CLIENT_THREADS: Final = ThreadPools("raftfs-client-worker", _THREADS_MAX)
@@ -42,19 +36,19 @@ def call_soon_unless_closed(loop: asyncio.AbstractEventLoop, callback: Callable[
             raise
 
 
-async def run_in_thread(call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_in_thread[**P, T](call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a function in a thread. A cancellation takes effect only when it has returned."""
     return await _finish_despite_cancellation(partial(call, *args, **kwargs), lambda _: None)
 
 
-async def open_in_thread(call: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+async def open_in_thread[**P, R: _Closeable | None](call: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
     """Like ``run_in_thread``, but close the result if the caller was cancelled."""
     return await _finish_despite_cancellation(
         partial(call, *args, **kwargs), lambda result: None if result is None else result.close()
     )
 
 
-async def _finish_despite_cancellation(call: Callable[[], T], discard: Callable[[T], object]) -> T:
+async def _finish_despite_cancellation[T](call: Callable[[], T], discard: Callable[[T], object]) -> T:
     running = CLIENT_THREADS.start(call)
 
     def discard_result(_: object) -> None:

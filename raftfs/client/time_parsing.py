@@ -1,7 +1,5 @@
 """Parses times in the past, such as ``2h``, ``2 hours ago``, ``yesterday 14:00`` or ``2026-12-01``."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from typing import Final, TypeAlias
@@ -58,7 +56,7 @@ def _parse_time(text: str, now: datetime) -> datetime | None:
                 return today
             return datetime.combine(now.date() - timedelta(days=1), shown.time())
         return datetime.fromisoformat(text.upper())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

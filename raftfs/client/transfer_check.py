@@ -7,8 +7,6 @@ A small transfer comes first. It finishes on any link that works, which distingu
 full-sized packets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets
@@ -16,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client import legacy
@@ -32,9 +30,7 @@ from raftfs.common.wording import human_bytes
 from raftfs.diagnosis import Diagnosis, HealthProblem, ProblemTemplate
 from raftfs.diagnosis.advice import MTU_ADVICE
 from raftfs.models import Grant
-
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
+lazy from raftfs.client.async_client import AsyncClient
 
 _TRANSFER_FREE_BYTES_MIN: Final = limits.ROOM_BYTES_MIN + 2 * limits.DOCTOR_TRANSFER_BYTES  # beyond the reserve
 _SMALL_BYTES: Final = 64 * 1024  # fills several packets of any size, but takes under a second even at 2 Mbit/s

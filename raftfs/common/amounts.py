@@ -4,8 +4,6 @@ docs/reference/units.md defines the units. Kubernetes quantities and S3 requests
 dashboard repeats this one in ``static/common/amounts.js``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Exponential backoff."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -3,8 +3,6 @@
 S3 listings and reads by ID, backups, standbys and imports all pass a key's history through ``VersionSelector``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

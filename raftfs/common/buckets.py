@@ -5,8 +5,6 @@ through renames and restores, and gateways and replicators of earlier releases f
 encoding in this module is part of the data format.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Mapping
 from typing import Any, Final, Literal, NamedTuple
@@ -212,7 +210,7 @@ def decode_setting(metadata: Mapping[str, str], name: str) -> Any:
                 return msgspec.json.decode(text, type=bool)
             case _:
                 return _decode_access_block(text)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         raise MalformedSetting(name) from None
 
 

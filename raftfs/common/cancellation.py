@@ -1,15 +1,13 @@
 """Work that must not be left half done."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def finish_despite_cancellation(work: Coroutine[Any, Any, T], on_cancel: Callable[[], None] = lambda: None) -> T:
+async def finish_despite_cancellation[T](
+    work: Coroutine[Any, Any, T], on_cancel: Callable[[], None] = lambda: None
+) -> T:
     """Run ``work`` in its own task, and postpone the caller's cancellation until that has ended. Unlike
     ``asyncio.shield``, this withstands a scope of anyio, which cancels again at every suspension point."""
     task = asyncio.create_task(work)

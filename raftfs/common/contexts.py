@@ -4,8 +4,6 @@ asyncio copies the current context variables into each new task, timer, callback
 its caller, its lease and the stamps that it has received, which must never apply to another request.
 """
 
-from __future__ import annotations
-
 from contextvars import Context, ContextVar
 from typing import Final
 

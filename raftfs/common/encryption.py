@@ -4,8 +4,6 @@ A *recipient* is a public key (``age1...``), and an *identity* is its private ke
 files and encrypted data are interchangeable with those of the ``age`` program. age does not authenticate the sender.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ Such a fork only shows in the process ID. Code must therefore call ``notice_fork
 a hook resets.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import threading

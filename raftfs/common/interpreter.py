@@ -1,7 +1,5 @@
 """Starts a node's child processes from any host program, in which ``sys.executable`` need not be Python."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A limit on the bytes in a queue that bounds the queue's delay, whatever the speed of what is behind it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _IDLE_TARGETS: Final = 10  # after this many times the target latency without work, the speed is no longer known

@@ -1,8 +1,6 @@
 """Which files a lifecycle rule selects, and when they expire. The state machine enforces this and the S3 gateway
 reports it, so a change of behavior needs a new data format."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, Protocol

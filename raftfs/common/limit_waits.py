@@ -3,8 +3,6 @@
 ``docs/design/overload.md`` lists the limits under the same names.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

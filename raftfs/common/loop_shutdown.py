@@ -1,7 +1,5 @@
 """Runs a coroutine when an event loop that belongs to the host program shuts down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress
@@ -15,7 +13,7 @@ class ShutdownHook:
     """
 
     def __init__(self, callback: Callable[[], Awaitable[object]]) -> None:
-        self._generator: AsyncGenerator[None, None] | None = None
+        self._generator: AsyncGenerator[None] | None = None
         if getattr(asyncio.get_running_loop(), "_asyncgens_shutdown_called", False):  # too late, and it would warn
             return
         self._generator = _call_when_closed(callback)
@@ -29,7 +27,7 @@ class ShutdownHook:
             await anext(self._generator, None)
 
 
-async def _call_when_closed(callback: Callable[[], Awaitable[object]]) -> AsyncGenerator[None, None]:
+async def _call_when_closed(callback: Callable[[], Awaitable[object]]) -> AsyncGenerator[None]:
     try:
         yield
     except GeneratorExit:

@@ -3,8 +3,6 @@
 Classes call these functions from a ``__getattr__`` that type checkers do not see, or they would accept every name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

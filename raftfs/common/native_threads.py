@@ -4,8 +4,6 @@ There, a ``threading.Thread`` is a greenlet. An event loop in it would seem to r
 one of them computes, and keep running in a forked child. gevent may patch at any time, so nothing is decided at import.
 """
 
-from __future__ import annotations
-
 import _thread
 import sys
 import threading
@@ -13,9 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from types import ModuleType
-from typing import Any, Final, Generic, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Any, Final, cast
 
 
 def unpatched(module: ModuleType, name: str) -> Any:
@@ -107,7 +103,7 @@ class NativeThread:
                 pass
 
 
-class Mailbox(Generic[T]):
+class Mailbox[T]:
     """A queue from one sender to one receiver, which lets other greenlets run while it waits.
 
     A signal handler may raise anything in the receiver. So a timeout is no exception, and the sender never waits.

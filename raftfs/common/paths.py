@@ -4,8 +4,6 @@ A normalized path is absolute and has no trailing slash, such as ``/a/b``; the r
 is never joined to a path of the local file system.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ grant, where it might ignore an additional field. Grants only add permissions, a
 The state machine uses these functions, so a change to their results needs a new data format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, Protocol

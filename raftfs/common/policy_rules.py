@@ -6,8 +6,6 @@ the actions that no policy of the user can grant there. Only grants leave this m
 The state machine uses ``user_grants``, so a change to its results needs a new data format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

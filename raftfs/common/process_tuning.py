@@ -1,7 +1,5 @@
 """Settings for a process that runs nothing but a server. They must never be applied to an application's process."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -5,12 +5,9 @@ Wrap a secret where it enters or is derived, and rebind the argument that brough
 plain strings, which callers may display or serialize.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, ClassVar, Final, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Any, ClassVar, Final, cast
+lazy import inspect
 
 _SECRET_ARGUMENTS: Final = frozenset(
     {"code", "code_verifier", "device_code", "jwt", "password", "s3_secret", "secret", "token"}
@@ -49,7 +46,7 @@ class RedactedDict(Redacted, dict[str, Any]):
     __slots__ = ()
 
 
-class RedactedList(Redacted, list[T]):
+class RedactedList[T](Redacted, list[T]):
     __slots__ = ()
 
 
@@ -65,7 +62,7 @@ class RedactedFields:
         return f"{type(self).__name__}({fields})"
 
 
-def redact(value: T) -> T:
+def redact[T](value: T) -> T:
     """Return an equal value with a redacted ``repr``. Other types than str and bytes are left to their validation."""
     if type(value) is str:
         return cast(T, Secret(value))
@@ -87,13 +84,12 @@ def redact_keywords(keywords: dict[str, Any]) -> None:
 
 def secret_positions(method: Callable[..., object]) -> list[int]:
     """Return the indexes of the secrets among a method's parameters after ``self``."""
-    import inspect  # imported late, to keep the start of short commands fast
-
-    _, *parameters = inspect.signature(method).parameters
+    code = inspect.unwrap(method).__code__  # ``inspect.signature`` would import the modules that annotations name
+    _, *parameters = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
     return [index for index, name in enumerate(parameters) if name in _SECRET_ARGUMENTS]
 
 
-def redact_arguments(positions: list[int], arguments: T, keywords: dict[str, Any]) -> T:
+def redact_arguments[T](positions: list[int], arguments: T, keywords: dict[str, Any]) -> T:
     """Redact a wrapper's ``**keywords`` in place, and return the replacement of its ``*arguments``."""
     redact_keywords(keywords)
     values = RedactedList(cast("tuple[object, ...]", arguments))

@@ -9,8 +9,6 @@ Both are plain ``int``, so programs can pass any integer. With the mypy option `
 raftfs itself uses, they are distinct types. Convert a ``FileRevision`` only if the version was written at that path.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 STRICT_REVISIONS: Final = False

@@ -4,8 +4,6 @@ A ``ThreadPoolExecutor`` rejects all work once the main thread has ended, keeps 
 greenlets under gevent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import os
@@ -14,14 +12,11 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.loop_shutdown import ShutdownHook
 from raftfs.common.native_threads import CannotStartThread, NativeThread, native_lock
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _IDLE_S_MAX: Final = 5.0  # a thread ends after this time without a job
 _SHUTDOWN_POLL_S: Final = 0.005
@@ -83,7 +78,7 @@ class ThreadPool:
         self._backlog = deque[_Job]()  # empty unless a thread is busy, which takes these jobs next
         self._shutdown_hook = ShutdownHook(self._finish)
 
-    def start(self, call: Callable[[], T]) -> asyncio.Future[T]:
+    def start[T](self, call: Callable[[], T]) -> asyncio.Future[T]:
         """Call a function in a thread, unless the future is cancelled before one is free."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._submit(_Job(call, future))
@@ -177,7 +172,7 @@ class ThreadPools:
         """Return the pool of the running loop, if it has ever needed one."""
         return self._pools.get((os.getpid(), asyncio.get_running_loop()))
 
-    def start(self, call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+    def start[**P, T](self, call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
         """Like ``run``, but submit the function at once and return a future."""
         loop = asyncio.get_running_loop()
         in_context = partial(contextvars.copy_context().run, partial(call, *args, **kwargs))
@@ -186,7 +181,7 @@ class ThreadPools:
         pool = self.current() or self._add_pool(loop)
         return pool.start(in_context)
 
-    async def run(self, call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run[**P, T](self, call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Like ``asyncio.to_thread``. A function that has started keeps running if its caller is cancelled."""
         return await self.start(call, *args, **kwargs)
 

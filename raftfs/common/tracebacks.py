@@ -4,8 +4,6 @@ A server's frames hold undecoded requests and log entries. These contain secrets
 them. ``traceback.clear_frames`` does not help: it skips running frames, and closes suspended coroutines.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from traceback import walk_tb

@@ -1,7 +1,5 @@
 """Formatting of counts and decoding errors for messages. Imports nothing from raftfs, so every package can use it."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

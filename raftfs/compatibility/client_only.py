@@ -1,7 +1,5 @@
 """Explains why a feature is missing where only the client is installed: on Windows, and from ``deploy/client``."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,15 +1,11 @@
 """Adds methods to the clients under their earlier names (see ``earlier_names``)."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from types import MethodType
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from raftfs.compatibility.earlier_names import HIDDEN_NAMES, EarlierAsyncNames
-
-F = TypeVar("F")
 
 MYPY = False
 """True only for mypy. Under this condition, a mixin declares an ``earlier_name`` that the client's own code calls."""
@@ -39,7 +35,7 @@ def is_overridden(client: object, owner: type, name: str) -> bool:
     return getattr(getattr(client, name), "__func__", None) is not getattr(owner, name)
 
 
-def earlier_name(method: F) -> F:
+def earlier_name[F](method: F) -> F:
     """Decorate a method that has no new name. It is defined as ``_name``, so that editors do not offer it, and becomes
     the method ``name`` of its class."""
     return cast(F, _Renamed(method))

@@ -3,8 +3,6 @@
 Compare these numbers with the cluster's *active* format, never with the newest one that this release supports.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 

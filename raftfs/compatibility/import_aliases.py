@@ -1,7 +1,5 @@
 """Import aliases: the module names of earlier releases that programs may use resolve to the current modules."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from importlib import import_module

@@ -3,8 +3,6 @@
 A release raises each number by at most one and still supports the previous value, which allows rolling upgrades.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 FORMAT_VERSION: Final = 10

@@ -1,7 +1,5 @@
 """Advice that several checks give."""
 
-from __future__ import annotations
-
 from typing import Final
 
 MTU_ADVICE: Final = (

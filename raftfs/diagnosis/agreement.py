@@ -1,7 +1,5 @@
 """Checks that the members agree on the state, the data format, the release and the time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from statistics import median

@@ -1,7 +1,5 @@
 """Checks that the members are reachable, have one leader, and can tolerate a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Checks of the certificates of a node, frontend or gateway."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import replace

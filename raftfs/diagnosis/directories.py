@@ -1,7 +1,5 @@
 """Checks of what is configured for directories: replication, lifecycle rules, buckets and history policies."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Checks of the members' disks: free space, what uses it, and storage faults."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Interprets the status of members that run release 0.5.0 or older."""
 
-from __future__ import annotations
-
 from raftfs.models import Member
 
 

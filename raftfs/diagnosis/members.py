@@ -1,7 +1,5 @@
 """Checks of what the cluster status says about each member: lag, missing or corrupt data, and the witness."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

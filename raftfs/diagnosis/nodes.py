@@ -1,7 +1,5 @@
 """Checks of what a node reports about itself: readiness, storage and certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs all checks in order, and repeats them while a finding may be transient."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

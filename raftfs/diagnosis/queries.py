@@ -1,7 +1,5 @@
 """The queries that a diagnosis sends, and the probes of members and endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,6 +7,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final, Protocol
 from urllib.parse import urlsplit
+
+from pydantic import BaseModel
 
 from raftfs import limits
 from raftfs.common.net.addresses import split_address
@@ -20,7 +20,6 @@ from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import MemberUsage
 from raftfs.models.sign_in import Binding
-from raftfs.models.validation import Model
 
 _ENDPOINT_DOWN: Final = ProblemTemplate(
     "warning", "endpoint", "start the node or frontend at this URL, or remove the URL from the client's endpoints"
@@ -43,7 +42,7 @@ class ClusterQueries(Protocol):
     async def status_at(self, url: str) -> ClusterStatus:
         """Return the cluster status from exactly this server, within DOCTOR_ASK_S_MAX."""
 
-    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
+    async def get_at[Model: BaseModel](self, url: str, target: str, model: type[Model]) -> Model:
         """Return exactly this server's response to a GET request, within DOCTOR_ASK_S_MAX."""
 
     async def disk_usage(self) -> Sequence[MemberUsage]: ...
@@ -68,7 +67,7 @@ def record_failure(failed_checks: list[HealthProblem], where: str, subject: str)
     """Add a problem if the check of ``subject`` in the ``with`` block fails: it must not pass for a healthy result."""
     try:
         yield
-    except (Forbidden, NoSuchRoute, UpgradeUnfinished):
+    except Forbidden, NoSuchRoute, UpgradeUnfinished:
         pass  # the check does not apply to this token, or to an older release
     except RaftfsError as error:
         failed_checks.append(_CHECK_FAILED.make_problem(where, f"cannot check {subject}: {error.detail}"))

@@ -1,7 +1,5 @@
 """The result of a diagnosis: its findings, and the members' responses on which they are based."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks of the identity providers and their bindings."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

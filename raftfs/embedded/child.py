@@ -1,7 +1,5 @@
 """The process of a node that an application has entered with ``with``. It never waits for the application."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import logging

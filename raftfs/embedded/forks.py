@@ -1,7 +1,5 @@
 """Takes a node's file descriptors away from forks of the application, such as the workers of a process pool."""
 
-from __future__ import annotations
-
 import _socket
 import os
 import stat

@@ -1,7 +1,5 @@
 """A node on the application's own event loop."""
 
-from __future__ import annotations
-
 import ctypes
 import ipaddress
 import os

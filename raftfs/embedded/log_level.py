@@ -1,7 +1,5 @@
 """Applies a node's ``log_level`` to the loggers of the application, whose handlers receive the node's records."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import ExitStack
 from typing import Final

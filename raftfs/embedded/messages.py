@@ -5,8 +5,6 @@ The *request socket* carries datagrams to the node, each with a socket for its `
 application can therefore share it without a lock.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, Self, TypeAlias
 

@@ -1,7 +1,5 @@
 """``Node``, which gives both ways to run an embedded node one interface."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -9,7 +7,7 @@ import os
 import time
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, Unpack, cast, overload
+from typing import Any, Final, TypedDict, Unpack, cast, overload
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Client
@@ -24,13 +22,8 @@ from raftfs.embedded.reloaders import choose_process
 from raftfs.embedded.supervisor import NodeProcess
 from raftfs.errors import ConfigError, DeadlineExceeded, Unavailable
 from raftfs.server.node_status import NodeStatus
-
-if TYPE_CHECKING:
-    from raftfs.embedded.in_process import InProcessNode
-    from raftfs.server.service.service import Service
-
-# The type of client, which the kind of block determines.
-C_co = TypeVar("C_co", covariant=True, default=Client | AsyncClient)
+lazy from raftfs.embedded.in_process import InProcessNode
+lazy from raftfs.server.service.service import Service
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +45,7 @@ class ClientOptions(TypedDict, total=False):
     jwt: str | None
 
 
-class Node(Generic[C_co]):
+class Node[C = Client | AsyncClient]:
     """Runs a node for the duration of a block: ``with Node("node.toml") as node, node.client() as fs: ...``.
 
     ``config`` is the path of the file that ``raftfs node run`` reads, or a ``NodeConfig``. The file is read at once,
@@ -102,8 +95,6 @@ class Node(Generic[C_co]):
             self._run.stop()
 
     async def __aenter__(self) -> Node[AsyncClient]:
-        from raftfs.embedded.in_process import InProcessNode  # other applications and their workers need no server code
-
         with self._starting():
             self._run = InProcessNode(self.config, self._probe_delay_s)
             await self._run.start()

@@ -5,8 +5,6 @@ request socket, and then behaves like a fork. No other child does so, because it
 process of gunicorn does after SIGUSR2.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from typing import Final

@@ -1,7 +1,5 @@
 """Starts, observes and stops a node's child process, in the application."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

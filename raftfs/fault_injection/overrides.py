@@ -1,7 +1,5 @@
 """Attribute replacement for planted bugs. An unknown name raises, so that a rename cannot silently disable a bug."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -10,8 +10,6 @@ Example arguments for ``python -m raftfs.fault_injection.simulate``:
     --seeds 400 --from 0 --plant "votes are forgotten"
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import random

@@ -3,8 +3,6 @@
 Must never happen: an option that could change the result is ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 

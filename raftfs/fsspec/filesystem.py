@@ -1,7 +1,5 @@
 """``RaftfsFileSystem``, which implements each fsspec method with one or a few ``AsyncClient`` calls."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -3,8 +3,6 @@
 If a release renames such a method, it silently stops calling the override, and a check or a revision is lost.
 """
 
-from __future__ import annotations
-
 
 def require_names(base: type, *names: str) -> None:
     """Raise ImportError unless ``base`` has all these attributes."""

@@ -4,8 +4,6 @@ The store's ``replace=True`` also replaces a directory with all its contents. It
 the condition that the source is a file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple, TypeAlias
 

@@ -5,8 +5,6 @@ This transaction is atomic, covers every kind of change, and belongs to the thre
 other threads and tasks are applied immediately.
 """
 
-from __future__ import annotations
-
 import asyncio
 import warnings
 from collections.abc import Mapping

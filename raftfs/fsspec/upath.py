@@ -1,7 +1,5 @@
 """The universal-pathlib class for ``UPath("raftfs:///...")``, loaded through an entry point."""
 
-from __future__ import annotations
-
 import errno
 from typing import Any, Self
 

@@ -3,8 +3,6 @@
 Must never happen: an unknown name selects the default cluster, or a connection's credentials are sent to a host.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Access tokens, their grants, and shares."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, Self
 
 from pydantic import Field, field_validator, model_validator

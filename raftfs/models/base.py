@@ -1,16 +1,13 @@
 """The base classes of requests and responses, the field types that they share, and the body of an error."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, KeysView
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Literal, Self, TypeAlias, overload
 
 from pydantic import BaseModel, ConfigDict, Field
 
 from raftfs import limits
 from raftfs.common.revisions import FileRevision, StoreRevision
 
-T = TypeVar("T")
 _Fetch: TypeAlias = Callable[[Any], Coroutine[Any, Any, Any]]  # takes an ``AsyncClient``, and returns a page
 
 Consistency = Literal["linearizable", "bounded", "stale"]
@@ -45,7 +42,7 @@ class _Continuation:
         self.all_items: list[Any] | None = None  # cached by ``len``, which ``list(page)`` calls before it iterates
 
 
-class _Page(_Response, Generic[T]):
+class _Page[T](_Response):
     """The base of the pages that a client returns. A page acts as the sequence of its items and all later ones."""
 
     # Not a private attribute, which pydantic would compare, copy and pickle.
@@ -149,7 +146,7 @@ class _Page(_Response, Generic[T]):
         return self._all_items()[key]
 
 
-class _AsyncItems(AsyncIterator[T]):
+class _AsyncItems[T](AsyncIterator[T]):
     """Not a generator, which one cancelled step would end as if the listing were complete."""
 
     def __init__(self, page: _Page[T]) -> None:

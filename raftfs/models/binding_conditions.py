@@ -1,7 +1,5 @@
 """The conditions of a binding, and the checks for unsafe ones. Nodes and ``raftfs apply --check`` share them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, Self

@@ -7,8 +7,6 @@ Nothing enforces a ``Deny``. It is accepted only if it takes nothing away from w
 it says nothing about signed requests.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Sequence

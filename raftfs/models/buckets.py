@@ -1,7 +1,5 @@
 """The JSON objects of buckets and history policies. The conventions of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Any, Final, Self

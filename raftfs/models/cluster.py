@@ -1,7 +1,5 @@
 """The status of the cluster and its members, and the requests that change the membership or the leader."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

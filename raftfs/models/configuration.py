@@ -4,8 +4,6 @@ Unlike other responses, they reject unknown fields: a later release may use one 
 their default value are not encoded, so an earlier release can read every record that uses nothing new.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal, Self, get_args
 
 from pydantic import ConfigDict, Field, model_validator

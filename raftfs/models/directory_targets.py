@@ -5,8 +5,6 @@ normalized paths, so the type of the source is looked up first, and becomes a pr
 this for their routes. So does the client, because nodes up to release 0.6.0 ignore the slash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 

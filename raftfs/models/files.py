@@ -1,7 +1,5 @@
 """Files and directories: their attributes, listings and uploads, and the requests that change them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
@@ -11,6 +9,7 @@ from raftfs import limits
 from raftfs.common.disk.file_attributes import modification_ms
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models.base import _FileRevision, _Page, _Request, _Response
+lazy from raftfs.common import name_hints
 
 EntryType = Literal["file", "directory"]
 RetentionMode = Literal["governance", "compliance"]
@@ -125,8 +124,6 @@ class Entry(_Response):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            from raftfs.common import name_hints  # kept out of a client's start-up
-
             return name_hints.reject_or_delegate(Entry, self, name, name_hints.ENTRY)
 
     def model_post_init(self, context: object, /) -> None:

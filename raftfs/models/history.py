@@ -1,7 +1,5 @@
 """Versions, change events and snapshots, and the requests that restore or delete versions."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from pydantic import Field, model_validator

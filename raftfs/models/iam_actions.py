@@ -3,8 +3,6 @@
 The names of S3 actions lack their prefix ``s3:`` here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final

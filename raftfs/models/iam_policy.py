@@ -4,8 +4,6 @@ Policies are read as MinIO reads them, since that is what they were written for.
 omitted, with a warning. Omitting a part of a Deny would allow more, so such a policy is rejected.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

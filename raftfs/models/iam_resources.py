@@ -1,7 +1,5 @@
 """Reads the resources and listing conditions of IAM policies as the paths to which grants can apply."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

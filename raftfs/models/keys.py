@@ -1,7 +1,5 @@
 """The JSON objects of the routes for S3 keys. The rules of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from raftfs.limits import TRANSACTION_OPERATIONS_MAX

@@ -1,7 +1,5 @@
 """The response to a leader query. Every client imports it, so that routing and failover never depend on an import."""
 
-from __future__ import annotations
-
 from raftfs.models.base import _Response
 
 

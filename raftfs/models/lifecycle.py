@@ -1,7 +1,5 @@
 """The JSON objects of lifecycle rules. The conventions of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

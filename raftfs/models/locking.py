@@ -1,7 +1,5 @@
 """Leases, file locks and delegations."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """The JSON objects of health checks, disk usage and backup reports. The rules of ``raftfs.models`` apply to them."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """The JSON objects of object lock. The rules of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from pydantic import Field, model_validator

@@ -1,7 +1,5 @@
 """The placement of large-file data on the members, and the witness."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Whether a path can be read without a token, and why."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 from typing import Literal

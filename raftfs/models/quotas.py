@@ -1,7 +1,5 @@
 """The quotas of directories."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from raftfs import limits

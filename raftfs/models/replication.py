@@ -1,7 +1,5 @@
 """The JSON objects of asynchronous replication. The rules of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field

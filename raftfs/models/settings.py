@@ -1,7 +1,5 @@
 """The cluster-wide settings, and the origins that may use the HTTP API."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Self
 

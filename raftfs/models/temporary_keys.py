@@ -1,7 +1,5 @@
 """The JSON objects of temporary keys: short-lived S3 keys that act as the token that created them, and end with it."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from raftfs import limits

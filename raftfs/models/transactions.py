@@ -1,7 +1,5 @@
 """The JSON objects of transactions. The rules of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, Self
 
 from pydantic import ConfigDict, Field, model_validator

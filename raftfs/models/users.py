@@ -1,7 +1,5 @@
 """The JSON objects of access policies, users and service accounts."""
 
-from __future__ import annotations
-
 from pydantic import ConfigDict, Field
 
 from raftfs.models.access import Grant

@@ -1,11 +1,10 @@
 """Builds pydantic models from values and request bodies, and turns validation errors into messages for users."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Callable, Sized
-from typing import Any, Final, Literal, ParamSpec, TypeVar, cast, get_args, get_origin
+from typing import Any, Final, Literal, cast, get_args, get_origin
+lazy from difflib import get_close_matches
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
@@ -13,9 +12,6 @@ from pydantic_core import ErrorDetails
 from raftfs.common.redaction import redact
 from raftfs.common.wording import plural
 from raftfs.errors import InvalidRequest
-
-P = ParamSpec("P")
-Model = TypeVar("Model", bound=BaseModel)
 
 _TYPE_DESCRIPTIONS: Final = {
     "int": "an integer",
@@ -42,7 +38,7 @@ _SECRET_KEY: Final = re.compile(r"token|secret|password|sha256")  # values of su
 _VALUE_CHARS_MAX: Final = 60  # characters of a value that a message shows
 
 
-def build_model(model: Callable[P, Model], *args: P.args, **values: P.kwargs) -> Model:
+def build_model[**P, Model: BaseModel](model: Callable[P, Model], *args: P.args, **values: P.kwargs) -> Model:
     """Construct a model from these values. Raise InvalidRequest if they are invalid."""
     try:
         return model(*args, **values)
@@ -50,7 +46,7 @@ def build_model(model: Callable[P, Model], *args: P.args, **values: P.kwargs) ->
         raise InvalidRequest(wrong_fields(error, cast("type[BaseModel]", model))) from None
 
 
-def parse_json_body(model: type[Model], data: bytes) -> Model:
+def parse_json_body[Model: BaseModel](model: type[Model], data: bytes) -> Model:
     """Parse a JSON request body, which may start with a byte order mark. Raise InvalidRequest if it is invalid."""
     data = redact(data)
     try:
@@ -159,8 +155,6 @@ def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
     """Return a hint that names the field that was probably meant, or else all fields of ``model``."""
     if model is None or model is BaseModel:
         return ""
-    from difflib import get_close_matches  # imported only after a validation error
-
     known = [field.alias or name for name, field in model.model_fields.items()]
     near = get_close_matches(name.lower(), known, n=1)
     return f"; did you mean {near[0]}?" if near else f"; valid fields: {', '.join(known)}"

@@ -1,7 +1,5 @@
 """The JSON objects of the export of versions. The rules of ``raftfs.models`` apply to them, too."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from raftfs.common.revisions import FileRevision, StoreRevision

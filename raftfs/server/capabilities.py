@@ -3,8 +3,6 @@
 The node has a fallback for each of these capabilities, so it keeps working. Only this report shows why it is slower.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -5,12 +5,10 @@ would delete what that member needs. The node therefore labels the disk, and kee
 directory. Invariant: the copy exists only while the label does, so no crash leaves a pair that is rejected.
 """
 
-from __future__ import annotations
-
 import logging
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -21,9 +19,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError
 from raftfs.server.chunks.disk_space import has_own_file_system
 from raftfs.server.data_directory import check_identity, read_identity
-
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
+lazy from raftfs.config import NodeConfig
 
 _log = logging.getLogger(__name__)
 
@@ -120,7 +116,7 @@ def _record_layout(config: NodeConfig) -> None:
 def _read_label(path: Path) -> _Label | None:
     try:
         return msgspec.json.decode(read_file(path), type=_Label)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except (UnreadableData, *UNDECODABLE) as error:
         problem = error.detail if isinstance(error, UnreadableData) else f"{path} is corrupt: {error}"

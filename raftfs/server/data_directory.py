@@ -1,7 +1,5 @@
 """Ownership of a data directory: it is used by one process at a time, and belongs to one member permanently."""
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os
@@ -9,7 +7,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import google_crc32c
 import msgspec
@@ -23,9 +21,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError, CorruptData
 from raftfs.server.consensus import TermFile
 from raftfs.server.state.storage.sqlite_library import check_sqlite_library
-
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
+lazy from raftfs.config import NodeConfig
 
 _log = logging.getLogger(__name__)
 

@@ -3,8 +3,6 @@
 Encryption by a hypervisor, a storage array, the drive or ZFS is not recognized.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

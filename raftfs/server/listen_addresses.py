@@ -1,7 +1,5 @@
 """Detects a node that listens on loopback by accident. Debian and Ubuntu map a machine's own name to 127.0.1.1."""
 
-from __future__ import annotations
-
 from raftfs.common.net.addresses import is_ip_address, names_this_machine, split_address
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.config import NodeConfig

@@ -1,7 +1,5 @@
 """Responds to liveness probes while a node loads its data, which takes a time that grows with the data."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

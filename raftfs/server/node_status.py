@@ -1,14 +1,11 @@
 """The status that a node reports to the application that embeds it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Literal, Self, TypeAlias
+from typing import Final, Literal, Self, TypeAlias
 
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
-    from raftfs.server.consensus import Consensus, PeerTransport
-    from raftfs.server.service.cluster.status import ClusterView
+lazy from raftfs.config import NodeConfig
+lazy from raftfs.server.consensus import Consensus, PeerTransport
+lazy from raftfs.server.service.cluster.status import ClusterView
 
 Role: TypeAlias = Literal["leader", "follower", "learner", "loading", "removed", "stopped"]
 

@@ -1,11 +1,9 @@
 """Adapts the state machine to the interface that consensus expects; see ``StateMachineApplier``."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from raftfs.common.limit_waits import waits_at
 from raftfs.errors import StorageFull
@@ -13,8 +11,6 @@ from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state import StateMachine
 
 log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class StateApplier:
@@ -120,7 +116,7 @@ class StateApplier:
         with self._checkpoint_waits.measure():
             self._state.pacer.empty_if_too_large()
 
-    def run_on_state_machine(self, work: Callable[[StateMachine], T]) -> T:
+    def run_on_state_machine[T](self, work: Callable[[StateMachine], T]) -> T:
         self.commit_deferred()
         with self._state.activity:
             return work(self._state)

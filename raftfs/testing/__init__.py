@@ -5,22 +5,7 @@ exit with it unless they were started with ``detach``. ``Simulation``, which is 
 cluster in this process on virtual time, determined by a seed.
 """
 
-from __future__ import annotations
-
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
 from raftfs.testing.cluster import ClusterError, LocalCluster
-
-if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation import Simulation, SimulationFailed
+lazy from raftfs.fault_injection.simulation import Simulation, SimulationFailed
 
 __all__ = ["ClusterError", "LocalCluster", "Simulation", "SimulationFailed"]
-
-
-if not TYPE_CHECKING:  # type checkers would accept every misspelled name
-
-    def __getattr__(name: str) -> Any:
-        if name not in ("Simulation", "SimulationFailed"):
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module("raftfs.fault_injection.simulation"), name)

@@ -4,8 +4,6 @@ It deletes what tests commonly leave, and then compares the cluster's state with
 delete, or does not know how to, shows as a difference, and the caller resets the cluster instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Iterable
@@ -67,7 +65,7 @@ class StoreCleaner:
             return False
         try:
             return self._thread.run(asyncio.wait_for(self._empty(self._client, self._when_empty), _EMPTYING_S_MAX))
-        except (RaftfsError, TimeoutError):  # for example, a version is locked
+        except RaftfsError, TimeoutError:  # for example, a version is locked
             return False
 
     async def _empty(self, client: GatewayClient, empty: _Settings) -> bool:

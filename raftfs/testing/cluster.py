@@ -1,7 +1,5 @@
 """LocalCluster: nodes and a frontend as real processes on loopback, for tests, demonstrations and development."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -18,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGTERM
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from raftfs.common.disk import remote_spellings
 from raftfs.common.net.tls import client_context
@@ -28,9 +26,7 @@ from raftfs.errors import AlreadyExists, ConfigError, RaftfsError, UpgradeUnfini
 from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster_directory
 from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
 from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_processes
-
-if TYPE_CHECKING:
-    from raftfs.client import Client
+lazy from raftfs.client import Client
 
 STOP_S_MAX = 15.0
 """A server that has not stopped after this time is killed."""
@@ -203,8 +199,6 @@ class LocalCluster:
     def client(self, *endpoints: str, **options: Any) -> Client:
         """Return a client for the frontend, or for the given URLs. The caller must close it."""
         redact_keywords(options)
-        from raftfs.client import Client  # imported only when needed, as starting servers does not need it
-
         if self.ca is not None:
             options = {"ca": self.ca, **options}
         if self.token is not None:
@@ -550,5 +544,5 @@ def _http_get(url: str, ca: Path | None, token: Path | None = None) -> tuple[int
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode("utf-8", "replace")
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0, ""

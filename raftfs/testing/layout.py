@@ -8,8 +8,6 @@
 The frontend listens on port P, the nodes' HTTP APIs on P+1, P+2, ..., S3 on P+10, and peers on P+11, P+12, ...
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -31,6 +29,8 @@ from raftfs.common.workers import WORKERS_VARIABLE
 from raftfs.errors import ConfigError, NotFound
 from raftfs.limits import WORKERS_MAX
 from raftfs.testing.ports import HOST, PORTS_PER_BLOCK, free_block
+lazy from raftfs.common.net import certificates
+lazy from raftfs.config import FrontendConfig, NodeConfig
 
 NODES_MAX = 9
 FRONTEND = "frontend"
@@ -149,8 +149,6 @@ class ClusterLayout:
 
     def write(self) -> None:
         """Write cluster.json and all configuration files. Raise ConfigError for options that NodeConfig rejects."""
-        from raftfs.config import FrontendConfig, NodeConfig  # slow; ``raftfs dev status`` and ``down`` do not need it
-
         self.dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if self.tls:
             self._write_certificates()
@@ -177,8 +175,6 @@ class ClusterLayout:
         _manifest_path(self.dir).write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")
 
     def _write_certificates(self) -> None:
-        from raftfs.common.net import certificates  # slow to import, and only needed with TLS
-
         tls_dir = self.tls_dir
         if not (tls_dir / "ca.crt").exists():
             certificates.make_ca(tls_dir, subject=f"raftfs {self.cluster_id}")

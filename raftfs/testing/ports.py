@@ -5,8 +5,6 @@ range of ports for its lifetime. The reservation is an abstract Unix socket: its
 namespace, and the kernel releases it however the process exits.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 import socket

@@ -3,8 +3,6 @@
 A process is identified by its pid and its start time, so a new process that reuses the pid never gets the signal.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -114,7 +112,7 @@ class Process:
         else:
             try:
                 pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
-            except (OSError, IndexError):
+            except OSError, IndexError:
                 pages = 0
             size = pages * os.sysconf("SC_PAGE_SIZE")
         if not self.alive:
@@ -130,7 +128,7 @@ class Process:
         try:
             values = json.loads(path.read_text(encoding="utf-8"))
             return cls(int(values["pid"]), str(values["started"]))
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+        except FileNotFoundError, ValueError, KeyError, TypeError:
             return None
 
 

@@ -1,7 +1,5 @@
 """A multi-process cluster for the command-line tests, and fixtures that run the command."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Command dispatch: command names, global options, help and the fast path."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -14,7 +12,8 @@ import typer
 
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.arguments import connection
-from raftfs_cli.main import app, run
+from raftfs_cli.dispatch import app
+from raftfs_cli.main import run
 from raftfs_cli.terminal import exit_codes, help_text
 from tests.cli.conftest import Raftfs
 

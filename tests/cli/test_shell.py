@@ -1,7 +1,5 @@
 """The shell's regular and legacy commands, with a recorder in place of the real command line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

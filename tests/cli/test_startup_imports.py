@@ -1,7 +1,5 @@
 """The modules that each kind of process imports, which determine its start-up time."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

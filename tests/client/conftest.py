@@ -1,7 +1,5 @@
 """Fixtures: a real single-node cluster, and a scripted server that simulates network faults."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The error for a wrong type names the argument."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The wording that the functions at the end of ``raftfs.errors`` rely on. Released clients rely on it too."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import AsyncClient, Transaction, errors

@@ -1,7 +1,5 @@
 """A call on an object that has ended raises an error or takes effect. It is never dropped."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

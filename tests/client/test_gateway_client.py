@@ -1,7 +1,5 @@
 """The gateway client multiplexes small requests, and relays large downloads without copying them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator
@@ -134,9 +132,7 @@ class RelayGateway:
         entry, download = await self._fs.open_file_download("/f")
         return Response(self._count_relayed(download.zero_copy_parts()), headers={"Content-Length": str(entry.size)})
 
-    async def _count_relayed(
-        self, parts: AsyncGenerator[bytes | SocketPart, None]
-    ) -> AsyncGenerator[bytes | SocketPart, None]:
+    async def _count_relayed(self, parts: AsyncGenerator[bytes | SocketPart]) -> AsyncGenerator[bytes | SocketPart]:
         async for part in parts:
             yield part
             if isinstance(part, SocketPart):

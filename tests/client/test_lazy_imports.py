@@ -1,7 +1,5 @@
 """A program imports only the namespaces and models that it uses. Each test needs a new interpreter."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 
@@ -10,7 +8,7 @@ import pytest
 import raftfs
 
 MODULES_MAX = 180
-"""Before you raise this, see whether the new module can load on first use (``raftfs.common.lazy_imports``)."""
+"""Before you raise this, see whether the new module can be a lazy import."""
 
 
 def run(script: str, *arguments: str) -> list[str]:
@@ -52,9 +50,9 @@ def test_clients_have_all_methods_before_their_namespaces_are_imported() -> None
     """If this fails, add the method to the table in ``raftfs/client/namespaces.py``."""
     script = """
 import raftfs
-from raftfs.common.lazy_imports import import_lazy_modules
+from raftfs.common.lazy_imports import resolve_lazy_imports
 before = {client: set(dir(client)) for client in (raftfs.Client, raftfs.AsyncClient)}
-import_lazy_modules()
+resolve_lazy_imports()
 for client, names in before.items():
     print(*names ^ set(dir(client)))
     for name in names:
@@ -67,10 +65,10 @@ def test_lazy_modules_create_no_logger() -> None:
     """``LOG_RELAY`` filters only the loggers that exist when a client starts."""
     script = """
 import logging, raftfs
-from raftfs.common.lazy_imports import import_lazy_modules
+from raftfs.common.lazy_imports import resolve_lazy_imports
 raftfs.connect()
 before = set(logging.root.manager.loggerDict)
-import_lazy_modules()
+resolve_lazy_imports()
 print(*logging.root.manager.loggerDict.keys() - before)
 """
     assert run(script) == []

@@ -1,7 +1,5 @@
 """Namespaces and earlier names reach the same methods, also in programs that subclass or patch the clients."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import operator

@@ -1,7 +1,5 @@
 """Parsing human-readable times."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime

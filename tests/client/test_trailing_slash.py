@@ -1,7 +1,5 @@
 """A target that ends with a slash never becomes a file, in the client or on a node's routes."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json

@@ -1,7 +1,5 @@
 """A file that is closed while an exception unwinds is discarded, whoever closes it, and the exception continues."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import contextlib

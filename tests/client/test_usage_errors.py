@@ -1,7 +1,5 @@
 """Common usage errors: each message says in one sentence how to fix the call."""
 
-from __future__ import annotations
-
 import inspect
 import io
 import pickle

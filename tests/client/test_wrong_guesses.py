@@ -1,7 +1,5 @@
 """A wrong guess at a name, at an argument or at the use of a context manager names the right one."""
 
-from __future__ import annotations
-
 import re
 import traceback
 

@@ -1,7 +1,5 @@
 """The time that work waits at a limit."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The clients keep the methods of release 0.3.0, and type checkers and editors see what they should."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import json

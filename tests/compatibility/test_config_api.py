@@ -1,7 +1,5 @@
 """Programs can use ``raftfs.config`` and ``raftfs.settings`` as any earlier release allowed."""
 
-from __future__ import annotations
-
 import json
 import pickle
 from importlib import import_module

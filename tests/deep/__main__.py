@@ -3,8 +3,6 @@
 Exit codes: 0 all of them have passed; 1 one has failed, or remains; 2 cannot run on this machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

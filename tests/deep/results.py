@@ -1,7 +1,5 @@
 """The results of earlier runs, in a file with one line of JSON each."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs parts, records their results, and reports what has passed and what remains."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

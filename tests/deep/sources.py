@@ -4,8 +4,6 @@ Every part depends on the product. Of the tests, it depends on those that its co
 name in turn. Only a part that says so depends on the manual.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import subprocess

@@ -3,8 +3,6 @@
 Exit codes: 0 passed; 1 failed; 2 cannot run on this machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """The YAML files of the playbooks and roles."""
 
-from __future__ import annotations
-
 from tests.support.repository import ROOT
 
 DEPLOY = ROOT / "deploy"

@@ -1,7 +1,5 @@
 """Machines and networks for individual tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.deploy.harness.fleet import Fleet, remove_leftovers

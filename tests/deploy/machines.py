@@ -1,8 +1,6 @@
 """Machines to try playbooks on by hand: ``python -m tests.deploy.machines up --detach``, then ``inventory``, ``ssh``,
 ``cut``, ``boot``, ``run`` and at the end ``down``. Needs root; everything is removed again."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

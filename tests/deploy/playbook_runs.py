@@ -1,7 +1,5 @@
 """Lists the playbooks, and starts them on this machine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The tasks of ``site.yml`` for ``raftfs_apply_file``, run against clusters on this machine."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

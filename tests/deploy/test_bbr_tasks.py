@@ -1,7 +1,5 @@
 """The tasks that load BBR's kernel module, run on this machine with stand-ins for the system's programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """``deploy/`` is an Ansible collection, and its playbooks do not depend on a site's configuration."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

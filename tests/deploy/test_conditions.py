@@ -1,8 +1,6 @@
 """Ansible rejects a condition that is a list, a number or a string, but only in a run that reaches it. So every
 condition in the playbooks must look boolean: a comparison, a test, ``not``, ``| bool``, or a combination."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 from collections.abc import Iterator

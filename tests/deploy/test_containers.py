@@ -1,7 +1,5 @@
 """Static checks of the container files, without an engine: everything that they refer to exists and is consistent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

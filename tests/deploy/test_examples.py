@@ -1,7 +1,5 @@
 """The example configurations are valid and consistent with each other, and every playbook variable is documented."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What the playbooks know and say about data formats."""
 
-from __future__ import annotations
-
 import runpy
 import subprocess
 import zipfile

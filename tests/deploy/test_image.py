@@ -1,7 +1,5 @@
 """The container image and the services of the Compose files, run without a container engine (``harness.image``)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,8 +1,6 @@
 """Every playbook, run from any directory, rejects the errors that Ansible itself would silently ignore: an unreadable
 inventory, and names that no playbook knows. No machine is contacted."""
 
-from __future__ import annotations
-
 import fcntl
 import tomllib
 from pathlib import Path

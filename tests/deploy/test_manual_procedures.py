@@ -1,7 +1,5 @@
 """The manual installation and the exchange of a witness's data node, with the commands and files of their pages."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The decisions of the playbooks' modules: what to listen on, build, install and restart."""
 
-from __future__ import annotations
-
 import runpy
 import sys
 

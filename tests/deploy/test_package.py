@@ -1,7 +1,5 @@
 """The Debian package on three machines: install a cluster from its example files, upgrade, remove."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

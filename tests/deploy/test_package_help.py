@@ -1,7 +1,5 @@
 """The changelog, manual page and shell completions of the Debian package, checked with the tools that read them."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import shutil

@@ -5,8 +5,6 @@ The second half needs promtool (Debian's package prometheus). Without it, those 
 fail under RAFTFS_TEST_ALL=1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

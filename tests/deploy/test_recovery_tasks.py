@@ -1,7 +1,5 @@
 """The check of ``recover.yml`` that the cluster has lost its quorum, run against a cluster on this machine."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

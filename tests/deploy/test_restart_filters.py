@@ -1,7 +1,5 @@
 """No member is stopped while the quorum needs it."""
 
-from __future__ import annotations
-
 import runpy
 
 import pytest

@@ -1,7 +1,5 @@
 """The playbooks never register a revoked credential again. Their action and module run against a real node."""
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

@@ -1,7 +1,5 @@
 """The checkers of the deploy test detect planted violations."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.fault_injection.checkers import history as h

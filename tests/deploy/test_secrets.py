@@ -1,7 +1,5 @@
 """A controller with missing or stale secrets never overwrites those of the hosts."""
 
-from __future__ import annotations
-
 import hashlib
 import runpy
 import shutil

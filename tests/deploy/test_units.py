@@ -1,7 +1,5 @@
 """The systemd units of the Debian package: the playbooks' templates can be rendered without Ansible."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.debian import SERVICES, render_unit

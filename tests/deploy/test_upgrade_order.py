@@ -1,7 +1,5 @@
 """The check of the restart order of a rolling upgrade, which parses the playbook's output, detects wrong orders."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.deploy.harness.controller import PlaybookResult

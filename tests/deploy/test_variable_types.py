@@ -4,8 +4,6 @@ The second half needs ansible-playbook, which `make test-cluster` installs. With
 message, or fail under RAFTFS_TEST_ALL=1.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

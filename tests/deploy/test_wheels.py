@@ -1,7 +1,5 @@
 """The source edits from which the deploy test derives its releases still apply to this code."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.deploy.harness.wheels import BAD_EDITS

@@ -1,7 +1,5 @@
 """The playbooks reject mistakes in ``raftfs_witness``, and change the witness only as far as the inventory asks."""
 
-from __future__ import annotations
-
 import runpy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The tasks of ``site.yml`` for ``raftfs_witness``, run against a cluster on this machine."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

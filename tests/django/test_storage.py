@@ -1,7 +1,5 @@
 """``raftfs.django.Storage`` under Django's own fields and commands, on the cluster of the pytest plugin."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

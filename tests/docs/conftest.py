@@ -11,8 +11,6 @@ Commands run in one bash, with a fresh home and working directory. The documente
 free range, and mapped back in the output before it is compared.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The paths, modules and identifiers that the pages for contributors name in backticks or diagrams exist."""
 
-from __future__ import annotations
-
 import ast
 import fnmatch
 import re

@@ -1,8 +1,6 @@
 """Each ``raftfs ...`` in the manual and in messages is one that the parser accepts, in today's spelling. Those in the
 manual of the last release still mean the same. Nothing is executed."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

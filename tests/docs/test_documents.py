@@ -1,7 +1,5 @@
 """All examples of the manual work against real clusters, when the pages are followed in order in one directory."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Each program in docs/examples keeps the promises of its page while the cluster's leader is killed."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import random

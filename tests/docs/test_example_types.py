@@ -1,7 +1,5 @@
 """The Python examples of the README and the manual pass ``mypy --strict``, as a reader's own project may require."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

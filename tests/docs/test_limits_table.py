@@ -1,7 +1,5 @@
 """Each limit in docs/design/overload.md has its test, and each label of the wait metric is explained."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 

@@ -1,7 +1,5 @@
 """The /etc/fstab line and the systemd unit that docs/how-to/mount.md shows."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

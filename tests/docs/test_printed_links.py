@@ -3,8 +3,6 @@
 They are printed as paths in the repository, so a page that is merged into another leaves a file that points there.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 

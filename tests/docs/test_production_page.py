@@ -1,7 +1,5 @@
 """The systemd unit of docs/getting-started/production.md is valid, and its command behaves as systemd expects."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The Python examples that readers run first, or copy into a server, do more than finish without an error."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

@@ -1,7 +1,5 @@
 """The commands of "Recovering from ransomware" recover the files after the worst that a stolen token can do."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

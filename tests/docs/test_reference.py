@@ -1,7 +1,5 @@
 """The reference is up to date and complete, and each claim about security and the mount names an existing test."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The runner of the documentation's examples accepts correct examples and detects wrong ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The messages, error codes and exit codes on the Troubleshooting page are those of the product."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Follows docs/how-to/embedding.md in a shell, on free ports."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Configurations of embedded nodes, and applications that run them."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

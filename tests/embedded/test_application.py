@@ -1,7 +1,5 @@
 """An embedded node in an application that blocks, forks, is interrupted or is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A cancelled ``async with Node`` leaves no task, thread, port or lock behind."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

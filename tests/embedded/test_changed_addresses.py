@@ -1,7 +1,5 @@
 """Nodes whose configured addresses are not the stored ones: copies for staging, and members that have moved."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import AsyncExitStack

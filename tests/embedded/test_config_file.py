@@ -1,7 +1,5 @@
 """``raftfs.Node`` reads the file of ``raftfs node run``, and ignores none of its settings."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 import re

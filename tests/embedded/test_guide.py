@@ -1,7 +1,5 @@
 """The programs of docs/how-to/embedding.md work on one node, in real web servers and as a PyInstaller executable."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The interface of ``raftfs.Node``, after ``with`` and after ``async with``."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

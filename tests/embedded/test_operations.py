@@ -1,7 +1,5 @@
 """Three copies of the example application, set up as the embedding guide says, and run as the operating guides say."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

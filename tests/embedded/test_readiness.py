@@ -1,7 +1,5 @@
 """``wait_ready`` raises if only an operator can help, and keeps waiting for members that are merely slow."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Only the child of a reloader uses its parent's node. test_guide.py runs the real reloaders."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

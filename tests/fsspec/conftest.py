@@ -1,7 +1,5 @@
 """Fixtures: the fsspec filesystem on a real cluster, and a separate directory for each test."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 

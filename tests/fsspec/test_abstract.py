@@ -1,7 +1,5 @@
 """Runs fsspec's conformance suite against a real cluster."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Every option of a method is applied or rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from functools import partial

@@ -1,7 +1,5 @@
 """A path built from an empty variable must not remove or move its parent directory."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import InvalidPath

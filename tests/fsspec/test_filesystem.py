@@ -1,7 +1,5 @@
 """The guarantees of raftfs:// that fsspec's conformance suite does not cover."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

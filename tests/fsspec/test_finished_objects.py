@@ -1,7 +1,5 @@
 """A call on a file or transaction that has ended raises an error or takes effect. It is never dropped."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 

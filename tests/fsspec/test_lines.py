@@ -1,7 +1,5 @@
 """Reading an open file by lines."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """Open files behave like local ones, and apply their options."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The options ``at`` and ``revision`` of raftfs://, for a whole filesystem and for single calls."""
 
-from __future__ import annotations
-
 import pickle
 import time
 from collections.abc import Iterator

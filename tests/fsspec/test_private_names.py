@@ -1,7 +1,5 @@
 """The overrides and private names of fsspec, universal-pathlib and Django fit the installed releases."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import subprocess

@@ -1,7 +1,5 @@
 """``mv`` and ``cp`` never delete the entries of a directory."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """A target that ends with a slash never becomes a file."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A URL selects a saved connection or servers, and a mistake selects neither the wrong cluster nor its credentials."""
 
-from __future__ import annotations
-
 import json
 import pickle
 from pathlib import Path

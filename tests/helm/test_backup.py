@@ -1,7 +1,5 @@
 """The chart's backup CronJob, and the values with which a backup is restored."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The rendered Helm chart, checked with the real configuration models and command line."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

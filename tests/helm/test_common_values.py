@@ -1,7 +1,5 @@
 """The values that every chart has, and copies of the chart."""
 
-from __future__ import annotations
-
 import base64
 import shutil
 import tomllib

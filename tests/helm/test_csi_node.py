@@ -1,7 +1,5 @@
 """The DaemonSets of the CSI driver."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """The value csi.existingDirectories, and what the setup Job gets from it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The chart under Argo CD and Flux, and the check of the configuration before an upgrade."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

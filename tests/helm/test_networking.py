@@ -1,7 +1,5 @@
 """Services, ingresses, routes, disruption budgets and network policies."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

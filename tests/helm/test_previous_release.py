@@ -1,7 +1,5 @@
 """An installation of an earlier release's chart can be upgraded with its values unchanged."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

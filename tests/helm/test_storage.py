@@ -1,7 +1,5 @@
 """The check for a changed volume size. Helm finds no StatefulSet without a Kubernetes, so a value supplies one."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

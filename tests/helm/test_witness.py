@@ -1,7 +1,5 @@
 """The chart with two data members and a witness."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Values that add workloads to the chart, and the pod templates of the rendered ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

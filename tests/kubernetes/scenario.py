@@ -1,7 +1,5 @@
 """The state that the phases of the Kubernetes test share."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Final
@@ -60,7 +58,7 @@ class KubernetesScenario(PhaseRunner):
             try:
                 async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(_REQUEST_S_MAX)) as session:
                     await session.head(self.release.urls[name], ssl=self.release.cluster.tls)
-            except (aiohttp.ClientError, TimeoutError):
+            except aiohttp.ClientError, TimeoutError:
                 return False
             return True
 

@@ -1,7 +1,5 @@
 """The parts of the Kubernetes test that need no Kubernetes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

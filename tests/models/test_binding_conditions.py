@@ -1,7 +1,5 @@
 """How the conditions of bindings are written, and which ones get a warning."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import InvalidRequest

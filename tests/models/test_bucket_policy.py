@@ -1,7 +1,5 @@
 """Which bucket policies are accepted, and what they grant."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

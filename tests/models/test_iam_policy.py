@@ -1,7 +1,5 @@
 """The translation of IAM policies into grants. tests/system/s3_clients/test_minio_policies.py compares with MinIO."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The comparison of grants, checked against what they allow for each action and path."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 

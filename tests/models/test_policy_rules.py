@@ -1,7 +1,5 @@
 """Grants with wildcards, and denials, agree with a model that asks each rule about each path."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """Validation errors and counts are described in raftfs's own words, not in those of pydantic or msgspec."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Literal
 

@@ -6,8 +6,6 @@ both sides of the switch, which therefore has data to migrate.
 usage: python -m tests.recorders.format_10_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from pathlib import Path

@@ -5,8 +5,6 @@ The hashes in ``test_format_stability.py`` must come from release 0.1.1, so this
 usage: python -m tests.recorders.format_3_log
 """
 
-from __future__ import annotations
-
 import gzip
 import random
 import subprocess

@@ -3,8 +3,6 @@
 usage: python -m tests.recorders.format_5_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from collections.abc import Callable

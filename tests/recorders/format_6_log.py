@@ -5,8 +5,6 @@ Each starts in format 5, so that the switch has data to migrate. Scenarios and r
 usage: python -m tests.recorders.format_6_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from functools import partial

@@ -5,8 +5,6 @@ The log starts in format 6, so that the switch has policies and users to migrate
 usage: python -m tests.recorders.format_7_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from pathlib import Path

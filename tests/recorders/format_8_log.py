@@ -5,8 +5,6 @@ The log starts in format 7, so that the switch has data to migrate.
 usage: python -m tests.recorders.format_8_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from pathlib import Path

@@ -5,8 +5,6 @@ The log starts in format 8, so that the switch has data to migrate.
 usage: python -m tests.recorders.format_9_log
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from pathlib import Path

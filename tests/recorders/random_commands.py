@@ -1,7 +1,5 @@
 """Random commands of every type of format 5. They refer to the present state, so that many of them succeed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

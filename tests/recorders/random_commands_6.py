@@ -1,7 +1,5 @@
 """Random commands of every type of format 6, with the fields that it added to older commands."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -6,8 +6,6 @@ Those before 0.7.0 lack what ``end_public_access`` adds.
 usage: python -m tests.recorders.release_data
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tarfile

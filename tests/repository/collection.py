@@ -1,7 +1,5 @@
 """Lists the cases that a command of pytest would run."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The benchmark verifies responses and reports results correctly. No test asserts how fast anything is."""
 
-from __future__ import annotations
-
 import argparse
 import math
 import multiprocessing

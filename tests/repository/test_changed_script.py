@@ -1,7 +1,5 @@
 """``make test-changed`` selects the tests that the changed paths need."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

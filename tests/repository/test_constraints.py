@@ -1,7 +1,5 @@
 """The pinned versions cover every dependency of a server, and are the ones that these tests run with."""
 
-from __future__ import annotations
-
 import sys
 from importlib import metadata
 from pathlib import Path

@@ -1,7 +1,5 @@
 """In code that serves requests, a task or timer that is stored in an attribute does not inherit the current context."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """`make test-deep` reaches every deep test, and repeats exactly the parts that a change can affect."""
 
-from __future__ import annotations
-
 import shlex
 import signal
 import subprocess

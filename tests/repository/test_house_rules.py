@@ -4,8 +4,6 @@ A rule is a function that yields the violations in a parsed source file. The fir
 tree. The others give each rule a violation that it must detect, and a similar valid example that it must accept.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict

@@ -4,8 +4,6 @@ Unlike the contracts in .importlinter, this counts imports under ``TYPE_CHECKING
 move the shared type down, or describe what the lower module needs with a small protocol.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 The contracts run over a skeleton of the package with planted imports; ``make test`` runs them over the work tree.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -91,6 +89,8 @@ def skeleton(tmp_path: Path) -> Path:
     (tmp_path / "raftfs/models/__init__.py").write_text("import pydantic\n")
     (tmp_path / "raftfs/server/consensus/core/engine.py").write_text("import pysyncobj\n")
     (tmp_path / "raftfs/fsspec/x.py").write_text("import fsspec\n")
+    (tmp_path / "raftfs/__init__.py").write_text("lazy import raftfs.client\n")
+    (tmp_path / "raftfs/testing/__init__.py").write_text("lazy import raftfs.fault_injection.simulation\n")
     (tmp_path / "raftfs/django.py").write_text("import django\n")
     (tmp_path / "raftfs/interfaces/csi/x.py").write_text("import grpclib\n")
     (tmp_path / "raftfs_cli").symlink_to("cli")

@@ -1,7 +1,5 @@
 """A new listing of the client must return a page, so that a loop over it yields its items."""
 
-from __future__ import annotations
-
 import inspect
 
 from docs.references.clients import methods_of, namespaces

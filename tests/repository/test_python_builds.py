@@ -4,8 +4,6 @@ Python defines a constant or function only if the C headers of its build had it.
 conda-forge and uv, are made for old C libraries. CI also runs this test on conda-forge's newest Python.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

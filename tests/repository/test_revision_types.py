@@ -3,8 +3,6 @@
 ``tests/docs/test_example_types.py`` shows that other programs can still use both as plain integers.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

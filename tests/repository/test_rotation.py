@@ -1,7 +1,5 @@
 """CI reaches every deep test in turn."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.repository.collection import collect

@@ -3,8 +3,6 @@
 This check is quick, and also sees statements that no test executes. ``tests/oldest_sqlite.py`` runs the real library.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

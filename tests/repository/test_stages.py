@@ -1,7 +1,5 @@
 """The table that assigns tests to stages."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.repository.collection import collect

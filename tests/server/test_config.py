@@ -1,7 +1,5 @@
 """Configuration files: the accepted spellings, and the messages for invalid keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Files that the node's user cannot access are reported with their cause and remedy, and never as corrupt."""
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

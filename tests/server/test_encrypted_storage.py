@@ -1,7 +1,5 @@
 """Recognizing encrypted storage. tests/system/operations/test_disk_recipes.py does so on a real fscrypt directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.encrypted_storage import find_encryption_problem, is_device_encrypted

@@ -1,7 +1,5 @@
 """A ``formed_marker`` that cannot be checked never counts as absent, which would let an empty node form a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

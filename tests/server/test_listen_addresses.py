@@ -1,7 +1,5 @@
 """A host name that resolves to loopback is reported by the node's log and by ``doctor``."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import AsyncClient, Node, NodeConfig

@@ -1,7 +1,5 @@
 """The start of a node. Its event loop stays responsive while it loads; otherwise systemd would consider it hung."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The objects of a running server have useful reprs."""
 
-from __future__ import annotations
-
 import gc
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``restore`` to a revision of which even a file's name was pruned, which takes a node whose time can be advanced."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

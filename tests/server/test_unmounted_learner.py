@@ -1,7 +1,5 @@
 """A learner that starts before its disk is mounted, and therefore sees an empty data directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Checks alert rules with promtool."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Searches data directories for a byte string."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real clusters for single tests, and helpers that wait for them to converge."""
 
-from __future__ import annotations
-
 import http.client
 import signal
 import subprocess
@@ -9,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
@@ -22,7 +20,6 @@ _POLL_S_MIN = 0.02
 _POLL_S_MAX = 0.2
 _PAUSE_PER_CHECK_TIME = 5
 _LOG_LINES = 40
-_Value = TypeVar("_Value")
 
 SMALL_RESERVE_BYTES = 16 * 1024**2
 """A node's ``reserve_bytes``. Allocating the default of up to 1 GiB takes seconds if the test's files are in memory."""
@@ -55,7 +52,7 @@ def run_raftfs(cluster: LocalCluster, *arguments: str, token: str | None = None)
     return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
 
 
-def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S_MAX) -> _Value:
+def wait_until[Value](what: str, check: Callable[[], Value], timeout_s: float = WAIT_S_MAX) -> Value:
     """Return the first truthy result of ``check``. On timeout, raise AssertionError with the last result."""
     deadline = time.monotonic() + timeout_s
     while True:
@@ -102,7 +99,7 @@ def status_or_none(url: str) -> dict[str, Any] | None:
     """Return one node's view of the cluster, or None while the node is still starting."""
     try:
         return status_of(url)
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
 
 

@@ -1,7 +1,5 @@
 """Finds the ``raftfs ...`` command lines in pages, messages and configuration files."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

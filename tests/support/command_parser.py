@@ -4,8 +4,6 @@ As a program, it reads a JSON list of command lines and prints what each one mea
 so that it can run with the code of an earlier release.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
@@ -16,7 +14,7 @@ from typing import Any, NamedTuple
 import typer
 
 from raftfs_cli.arguments import connection
-from raftfs_cli.main import app
+from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import help_text, output
 
 _PLACEHOLDER = re.compile(r"[A-Z]{2}|\b[A-Z]\b|[$*{]|\.\.\.")

@@ -1,7 +1,5 @@
 """Runs ``raftfs`` commands as processes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

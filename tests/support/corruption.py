@@ -1,7 +1,5 @@
 """Flips bits as a failing disk would, also in files that a running node has open."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A TCP relay between a client and a server that counts the client's bytes and can pause them mid-stream."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

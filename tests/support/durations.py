@@ -1,7 +1,5 @@
 """Sums up the durations of tests by directory, so that every run shows where its time goes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Copies of an empty state database. Migrating a new one through all formats takes longer than most tests do."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """An HTTP proxy in front of a node that fails selected requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

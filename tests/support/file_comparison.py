@@ -1,7 +1,5 @@
 """Applies the same random operations to a stored file and a local one, and compares each result and the final bytes."""
 
-from __future__ import annotations
-
 import io
 import os
 import random

@@ -1,7 +1,5 @@
 """Runs Helm on the chart, without a Kubernetes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

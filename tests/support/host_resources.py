@@ -1,7 +1,5 @@
 """Inspects memory, file descriptors, chunk files and uploads, and skips tests that this machine cannot run."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import sys

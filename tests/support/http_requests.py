@@ -1,7 +1,5 @@
 """A minimal blocking HTTP client for tests: one request, one response, no retries."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import http.client

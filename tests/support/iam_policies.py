@@ -1,7 +1,5 @@
 """Builds IAM policies, including the session policies of three Iceberg catalogs."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ Both know the public client ``CLIENT_ID``, which must use PKCE, and the users in
 ``preferred_username`` are their name.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

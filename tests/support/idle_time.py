@@ -1,7 +1,5 @@
 """An event loop on which computing takes no time, so that a paced client has its exact rate on a busy machine too."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time

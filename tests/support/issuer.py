@@ -1,7 +1,5 @@
 """A small OpenID Connect issuer on loopback. Unlike a real provider, it issues invalid JWTs and fails on request."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """MinIO's SDK for Python, and MinIO's headers for boto3."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -6,8 +6,6 @@ message and a status, which the old release must skip. To use the new field or c
 directory whose name ends in ``-labelled`` or ``-stamped``.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The examples of the manual's page on off-site backups, for the tests that run them against MinIO."""
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Waits for a condition inside the test's own process."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,15 +1,11 @@
 """Free ports for servers in tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftfs.common.net.tls import Contexts
 from raftfs.testing.ports import HOST, free_ports
-
-if TYPE_CHECKING:
-    from raftfs.server.consensus import PeerTransport
+lazy from raftfs.server.consensus import PeerTransport
 
 
 def free_address() -> str:

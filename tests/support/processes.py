@@ -1,7 +1,5 @@
 """Child processes that do not outlive their test."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A real Prometheus that scrapes a local cluster with the shipped configuration, and evaluates the shipped rules."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Removes old versions from the history of a running cluster."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs import AsyncClient, Client, LifecycleRule, errors

@@ -1,7 +1,5 @@
 """Calls every public method of an object with plausible arguments, so that a test also covers methods added later."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial

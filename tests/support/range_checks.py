@@ -1,7 +1,5 @@
 """Checks of byte ranges and If-Range that every protocol must pass. ``get`` sends a GET with the given headers."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import urllib.error

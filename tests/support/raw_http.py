@@ -1,7 +1,5 @@
 """Raw HTTP over sockets, for requests that no client library would send."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket
@@ -57,7 +55,7 @@ async def read_response(reader: asyncio.StreamReader, *, head: bool = False) -> 
             return await read_response(reader)
         size = 0 if head else int(headers.get("content-length", "0"))
         return RawResponse(status, headers, await reader.readexactly(size))
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return None
 
 

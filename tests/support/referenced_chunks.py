@@ -1,7 +1,5 @@
 """Compares a node's chunk files with the chunks that its state references."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

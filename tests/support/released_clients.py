@@ -1,7 +1,5 @@
 """The methods that the clients had in release 0.3.0, and subclasses that override them with those signatures."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Callable
 from pathlib import Path

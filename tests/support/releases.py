@@ -1,7 +1,5 @@
 """The files of older releases, from the repository's history."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

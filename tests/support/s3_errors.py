@@ -1,7 +1,5 @@
 """Reads the errors with which S3 and STS requests are rejected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A valid request for every S3 operation, for tests of permissions. They send thousands, so they bypass boto3."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import itertools

@@ -6,8 +6,6 @@ It applies the unit's user, capabilities, system call filters and view of /proc.
 such as the read-only file system.
 """
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import os
@@ -19,13 +17,9 @@ import tempfile
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
 from tests.support.seccomp import filter_system_calls, system_call_number
 from tests.support.systemd_units import CHECKOUT, Unit
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SERVICE_USER = 65534  # "nobody" and its group exist on every machine
 
@@ -41,7 +35,7 @@ _PR_CAPBSET_DROP = 24
 _root_thread: ThreadPoolExecutor | None = None
 
 
-def as_root(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+def as_root[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function outside the sandbox of ``confine_thread``, if there is one."""
     if _root_thread is None:
         return function(*args, **kwargs)

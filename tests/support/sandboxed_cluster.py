@@ -1,7 +1,5 @@
 """A LocalCluster whose servers run in the sandboxes of their systemd units, while the test remains root."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

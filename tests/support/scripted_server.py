@@ -1,7 +1,5 @@
 """A fake server that handles each request with the next step of a script, and records all requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

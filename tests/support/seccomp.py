@@ -1,7 +1,5 @@
 """Applies the system call filters of a systemd unit to the calling thread, with libseccomp as systemd does."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import mmap

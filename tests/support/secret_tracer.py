@@ -1,7 +1,5 @@
 """Searches the local variables of raftfs for secrets, whenever a function returns, waits or sees an exception."""
 
-from __future__ import annotations
-
 import atexit
 import inspect
 import re

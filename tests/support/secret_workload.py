@@ -3,8 +3,6 @@
 Arguments: the directory of a running ``LocalCluster`` with access control and S3, and the URL of a WebDAV gateway.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

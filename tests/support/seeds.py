@@ -1,7 +1,5 @@
 """The seed of a randomized test."""
 
-from __future__ import annotations
-
 import os
 import random
 import secrets

@@ -1,7 +1,5 @@
 """Runs Sentry in a server process, and makes its functions fail on request, as if they had a bug."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,21 +1,17 @@
 """Real nodes, a frontend and the client library, on a ``SlowNetwork``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from raftfs import AsyncClient, Node, NodeConfig
 from raftfs.config import FrontendConfig
 from raftfs.server.frontend.app import Frontend
 from tests.support.ports import free_address
 from tests.support.slow_network import SlowNetwork
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -38,7 +34,7 @@ class SlowNetworkCluster:
         await self.stops[name].aclose()
         del self.nodes[name]
 
-    async def run_with_stable_leader(self, work: Awaitable[T]) -> T:
+    async def run_with_stable_leader[T](self, work: Awaitable[T]) -> T:
         """Await ``work``, and assert that the leader did not change and reached all members most of the time."""
         cluster, task, samples = self.nodes[self.leader].service.cluster, asyncio.ensure_future(work), list[bool]()
         term = (await cluster.status()).term

@@ -1,7 +1,5 @@
 """Slow disks for single tests, and clusters of real processes on them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """HTTP requests whose body is sent, or whose response is read, at a pace that the test chooses."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 import time

@@ -1,7 +1,5 @@
 """A relay between members that limits their bandwidth and adds latency."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter, defaultdict

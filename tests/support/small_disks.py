@@ -1,7 +1,5 @@
 """Mounts a small file system that a test can fill or corrupt."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Assigns tests to stages (docs/design/testing.md): by their path, and by splitting long parameter lists."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Cancels an operation at a chosen suspension point of its task, or of any task that it starts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Coroutine, Generator

@@ -1,7 +1,5 @@
 """Reads the sandbox of a shipped systemd unit from its template."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import cache

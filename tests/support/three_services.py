@@ -1,7 +1,5 @@
 """A cluster of services, three by default, on the in-memory fakes of consensus, network and clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager

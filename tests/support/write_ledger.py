@@ -3,8 +3,6 @@
 Every attempt writes unique bytes, so the bytes that are read back identify the attempt.
 """
 
-from __future__ import annotations
-
 import http.client
 import random
 import threading

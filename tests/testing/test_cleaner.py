@@ -1,7 +1,5 @@
 """The store that ``raftfs_store`` provides is empty for every interface, or else the cluster is reset."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import closing

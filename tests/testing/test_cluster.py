@@ -1,7 +1,5 @@
 """LocalCluster with real servers: starting, killing, pausing, restarting and cleaning up."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The directory and the ports of a local cluster."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The pytest plugin, as used by the test suite of a program that depends on raftfs."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

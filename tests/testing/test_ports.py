@@ -1,7 +1,5 @@
 """Port allocation: ports are free, and no two processes get the same one."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

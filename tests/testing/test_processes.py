@@ -1,7 +1,5 @@
 """Process handles and pid files: finding, signalling and stopping processes, without confusing reused pids."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ Servers do not run on Windows, so this process starts them on Linux whenever a t
 Install Wine and Python first, as ``scripts/deep.sh windows`` does.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import subprocess

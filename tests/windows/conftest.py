@@ -1,7 +1,5 @@
 """The tests in this directory run only on Windows."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

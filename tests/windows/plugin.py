@@ -1,7 +1,5 @@
 """The pytest plugin of a run under Wine: starts clusters on Linux, and skips the tests that ``selection`` lists."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import ExitStack

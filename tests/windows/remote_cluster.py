@@ -1,7 +1,5 @@
 """``LocalCluster`` for tests that run on Windows. The real one runs on Linux, in the process of ``__main__``."""
 
-from __future__ import annotations
-
 import os
 import threading
 from functools import partial

@@ -1,7 +1,5 @@
 """The command on Windows: standard streams, code pages, and what is not available."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

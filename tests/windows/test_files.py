@@ -1,7 +1,5 @@
 """Local files on Windows: open files, attributes and line endings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Paths, patterns and names as Windows spells them."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Callable

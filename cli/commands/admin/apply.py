@@ -1,9 +1,7 @@
 """``raftfs apply``: set up directories, keys and settings from a file."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,10 +11,11 @@ from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.arguments.history_shortening import find_drastic_rules, find_drastic_settings, find_lowered_policy
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs_cli.provisioning.apply_file import ApplyFile
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models.binding_conditions import binding_warnings
+lazy from raftfs.models.iam_policy import policy_warnings
+lazy from raftfs_cli.provisioning.apply_file import ApplyFile, load_apply_file
+lazy from raftfs_cli.provisioning.reconciler import Change, Reconciler
 
 
 @connection.with_client_options
@@ -41,9 +40,6 @@ def apply(
     The command changes only what differs, and removes nothing that the file does not mention, so it is safe to repeat.
     On a terminal, lowering a history policy or reducing the history to less than half needs a confirmation.
     """
-    from raftfs_cli.provisioning.apply_file import load_apply_file
-    from raftfs_cli.provisioning.reconciler import Change, Reconciler
-
     confirmation = Confirmation(yes=yes or dry_run)
     wanted = load_apply_file(file, confirmation)
     _warn_about_policies(wanted)
@@ -73,8 +69,6 @@ def apply(
 
 
 def _warn_about_policies(file: ApplyFile) -> None:
-    from raftfs.models.iam_policy import policy_warnings
-
     documents = {f"policy {policy.name}": policy.text for policy in file.policies}
     documents |= {account.target: account.policy for account in file.service_accounts if account.policy}
     for target, document in documents.items():
@@ -83,17 +77,12 @@ def _warn_about_policies(file: ApplyFile) -> None:
 
 
 def _warn_about_bindings(wanted: ApplyFile, issuers: dict[str, str]) -> None:
-    from raftfs.models.binding_conditions import binding_warnings
-
     for binding in wanted.bindings:
         for warning in binding_warnings(binding.all_conditions, issuers.get(binding.provider)):
             output.say(f"raftfs: warning: binding {binding.name}: {warning}")
 
 
 async def _find_drastic_changes(client: AsyncClient, wanted: ApplyFile, wait_s: float) -> list[str]:
-    from raftfs_cli.provisioning.apply_file import ApplyFile
-    from raftfs_cli.provisioning.reconciler import Reconciler
-
     await Reconciler(client, lambda _: None).apply(ApplyFile(), wait_s=wait_s)  # only waits for the cluster
     warnings = await find_drastic_settings(client, wanted.settings.model_dump(exclude_unset=True))
     for directory in wanted.directories:

@@ -1,13 +1,11 @@
 """``raftfs backup``: create, verify, restore, list, read and prune backups of a cluster, and create keys for them."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -18,10 +16,13 @@ from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.progress import Quiet, open_progress_meter
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.copying.backup import Created, Existing, Report, Restored, Version
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.common import encryption
+lazy from raftfs.copying import backup
+lazy from raftfs.copying import backup as backups
+lazy from raftfs.copying.backup import Created, Existing, Report, Restored, Version
+lazy from raftfs.copying.backup.archive.store import local_backup_path
+lazy from raftfs.errors import CorruptData
 
 STDIO: Final = "-"
 TAR_SUFFIX: Final = ".tar"
@@ -30,8 +31,6 @@ app = typer.Typer(help="Back up and restore a cluster: files, versions, snapshot
 
 
 def _parse_backup_path(word: str) -> Path:
-    from raftfs.copying.backup.archive.store import local_backup_path
-
     with parsing_option():
         return local_backup_path(word)
 
@@ -104,8 +103,6 @@ def keygen(
     Give the public key to the nodes as backup_recipients, or to `raftfs backup create` as --recipient. Only `raftfs
     backup restore --identity` needs FILE: keep it away from the cluster and the backups. The keys are those of age.
     """
-    from raftfs.common import encryption
-
     recipient = encryption.create_identity_file(file)
     output.result({"recipient": recipient}, recipient)
 
@@ -142,8 +139,6 @@ def create(
     downloads only the data that the directory does not have yet. A .tar file holds one full backup. To resume an
     interrupted backup to a directory, run the command again.
     """
-    from raftfs.copying import backup
-
     path = _parse_backup_path(target)
     with open_progress_meter("saved", quiet=quiet, to_stdout=True) as meter:
         report = meter.add_transfer()
@@ -218,8 +213,6 @@ def report_(
     The dashboard shows the age of the last reported backup. `raftfs backup create` sends the report itself, unless you
     pass --defer-report.
     """
-    from raftfs.copying import backup
-
     connection.run_with_client(lambda client: backup.send_report(client, file))
     output.result({"reported": True}, "reported the backup to the cluster")
 
@@ -230,9 +223,6 @@ def verify(source: BackupSource, json: output.Json = False) -> None:
 
     Reads all backup data. Exits with status 1 if it finds a problem.
     """
-    from raftfs.copying import backup
-    from raftfs.errors import CorruptData
-
     try:
         opened = backup.open_source(source)
     except CorruptData as error:
@@ -285,8 +275,6 @@ def restore(
     Existing files are overwritten only with --replace, and are never deleted. Every restored file is then verified
     against the backup. To resume an interrupted restore, run the command again.
     """
-    from raftfs.copying import backup as backups
-
     if (to or replace or skip) and not path:
         raise typer.BadParameter("--to, --replace and --skip require --path")
     if replace and skip:
@@ -341,8 +329,6 @@ def _print_restore_summary(done: Restored) -> None:
 
 
 def _restore_secrets(source: Path, identity: Path, name: str | None) -> None:
-    from raftfs.copying import backup
-
     with closing(backup.open_source(source)) as opened:
         notes = connection.run_with_client(lambda client: backup.restore_secrets(client, opened, identity, name=name))
     output.result({"notes": notes}, *(notes or ["the cluster already has all secrets of the backup"]))
@@ -369,8 +355,6 @@ def list_(
     json: output.Json = False,
 ) -> None:
     """List the backups in a directory, oldest first, or with --path the versions of files in one backup."""
-    from raftfs.copying import backup
-
     if path is not None:
         _list_versions(directory, path, name)
         return
@@ -386,8 +370,6 @@ def list_(
 
 
 def _list_versions(source: Path, path: str, name: str | None) -> None:
-    from raftfs.copying import backup
-
     with closing(backup.open_source(source)) as opened:
         versions = backup.list_versions(opened, path, name=name)
     rows = [(one.version_id, _utc_time(one.modified_ms), one.size, _describe_state(one), one.path) for one in versions]
@@ -416,8 +398,6 @@ def cat(
     `raftfs backup list --path` shows the IDs. Without --backup, a version is read from the newest backup that has it.
     The data is verified as it is read, so the output is complete only if the exit status is 0.
     """
-    from raftfs.copying import backup
-
     with closing(backup.open_source(source)) as opened, output.exit_on_broken_pipe():
         for piece in backup.read_version(opened, path, version_id, name=name):
             sys.stdout.buffer.write(piece)
@@ -449,8 +429,6 @@ def prune(
     The newest backup is always kept. Days, weeks and months are in UTC. If the store was rolled back or replaced, the
     retention rules apply separately to the backups from before and after that event.
     """
-    from raftfs.copying import backup
-
     policy = backup.Policy(keep, keep_daily, keep_weekly, keep_monthly)
     done = backup.prune(directory, policy, dry_run=dry_run, across_histories=across_histories)
     histories = len({info.history for info in done.kept})

@@ -3,8 +3,6 @@
 Each client writes one file at a time, then all clients read. A client process that limits the throughput is reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
@@ -13,7 +11,9 @@ import signal
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
+lazy from concurrent.futures import ProcessPoolExecutor
+lazy from multiprocessing import get_context
 
 import typer
 
@@ -24,9 +24,7 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.amounts import size_parser, timeout_parser
 from raftfs_cli.arguments.connection import ConsistencyLevel
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
+lazy from raftfs.client import AsyncClient
 
 BenchOperation = Literal["put", "get"]
 _START_DELAY_S = 0.5  # lets all processes start at the same moment
@@ -133,9 +131,6 @@ def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
     plans = [replace(plan, clients=share) for share in shares]
     if processes == 1:
         return [_summarize_samples(work, plan, [_run_worker(replace(plan, work=work))]) for work in ("put", "get")]
-    from concurrent.futures import ProcessPoolExecutor
-    from multiprocessing import get_context
-
     # Spawn instead of fork, which would inherit the connections of this process.
     quiet = (signal.SIGINT, signal.SIG_DFL)  # Ctrl-C terminates the workers without a traceback
     with ProcessPoolExecutor(processes, get_context("spawn"), signal.signal, quiet) as pool:
@@ -181,8 +176,6 @@ def _run_worker(plan: WorkerPlan) -> BenchWorkerResult:
 
 
 async def _run_clients(plan: WorkerPlan) -> BenchWorkerResult:
-    from raftfs.client import AsyncClient
-
     latencies_s: list[float] = []
     errors: list[RaftfsError] = []
 

@@ -1,10 +1,8 @@
 """``raftfs binding``: map the claims of identity providers to permissions."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,10 +11,8 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.credentials import grants_text
 from raftfs_cli.commands.admin.tokens import creator_text
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.sign_in import Binding, RejectedSignIn
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models.sign_in import Binding, RejectedSignIn
 
 app = typer.Typer(help="Grant permissions to the groups, people and workloads of identity providers.")
 

@@ -1,7 +1,5 @@
 """The browser's part of ``raftfs login``: opening a URL, and the authorization code flow with PKCE (RFC 8252)."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

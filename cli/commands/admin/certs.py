@@ -1,19 +1,16 @@
 """``raftfs certs``: create a CA and TLS certificates for operators who do not have their own PKI."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from raftfs import limits
 from raftfs_cli.arguments.amounts import parse_days
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.common.net.certificates import Certificate
+lazy from raftfs.common.net.certificates import Certificate, make_ca, read
+lazy from raftfs.common.net.certificates import issue as make
 
 app = typer.Typer(help="Create and inspect TLS certificates.")
 
@@ -36,8 +33,6 @@ def ca(
     The key is not encrypted, and anyone who has it can impersonate any member of the cluster. Do not store it on the
     servers.
     """
-    from raftfs.common.net.certificates import make_ca
-
     _print_created_certificate(make_ca(folder, subject=name, days=days))
 
 
@@ -60,8 +55,6 @@ def issue(
     The certificate is valid for NAME and every HOST. The key is an unencrypted EC P-256 key that only its owner can
     read. Existing files are overwritten only with --replace.
     """
-    from raftfs.common.net.certificates import issue as make
-
     _print_created_certificate(make(folder, name, hosts=host or [], days=days, replace=replace))
 
 
@@ -71,8 +64,6 @@ def show(
     json: output.Json = False,
 ) -> None:
     """Show the subject, names, issuer and expiry date of certificates."""
-    from raftfs.common.net.certificates import read
-
     found = [(file, certificate) for file in files for certificate in read(file)]
     rows = [
         (file, c.subject, ",".join(c.names) or "-", c.issuer, output.utc_date(c.not_after_ms), _format_days_left(c))
@@ -83,8 +74,6 @@ def show(
 
 
 def _print_created_certificate(path: Path) -> None:
-    from raftfs.common.net.certificates import read
-
     certificate = read(path)[0]
     key = path.with_suffix(".key")
     message = f"created {path} and {key}, valid until {output.utc_date(certificate.not_after_ms)}"

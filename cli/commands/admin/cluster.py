@@ -1,12 +1,10 @@
 """``raftfs cluster``: show and change the members, the leader and the settings of a cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -23,16 +21,14 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.disk_usage import usage_lines
 from raftfs_cli.terminal.public_access import reporting_activation
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import ClusterStatus, FormatRange, Member, PlacementReport
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.diagnosis import explain_unknown_usage
+lazy from raftfs.models import ClusterStatus, FormatRange, Member, PlacementReport
 
 _STATUS_HEADINGS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
 _POLL_S: Final = 0.5
 _MESSAGE_INTERVAL_S: Final = 3.0  # minimum time before the first "waiting" message, and between two of them
 
-T = TypeVar("T")
 
 app = typer.Typer(help="Show cluster status, and manage members, placement and settings.")
 
@@ -62,8 +58,6 @@ def capacity() -> None:
     The table of uses requires admin:/. Data that several uses share is counted once, for the first of: files, locks,
     history policies, snapshots, open files, history, uploads.
     """
-    from raftfs.diagnosis import explain_unknown_usage  # imported late to keep startup fast
-
     found = connection.run_with_client(lambda client: client.admin.cluster.placement())
     try:
         usage = connection.run_with_client(lambda client: client.admin.cluster.usage())
@@ -347,7 +341,7 @@ class _WaitReasonPrinter:
             output.say(f"waiting: {reason}")
 
 
-async def _outlast_scrubs(client: AsyncClient, change: Callable[..., Awaitable[T]]) -> T:
+async def _outlast_scrubs[T](client: AsyncClient, change: Callable[..., Awaitable[T]]) -> T:
     """Request a removal or replacement. Without --timeout, repeat it while the members verify their data for it, which
     can take hours."""
     printer = _WaitReasonPrinter()

@@ -1,7 +1,5 @@
 """``raftfs connection``: save the addresses and credentials of clusters under names."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated, Any, Final
 
@@ -14,6 +12,10 @@ from raftfs.errors import AlreadyExists, ConfigError, NotFound, RaftfsError, Una
 from raftfs_cli import selection
 from raftfs_cli.provisioning import connection_file
 from raftfs_cli.terminal import output
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.options import resolve_endpoints
+lazy from raftfs_cli.arguments.connection import transport_kwargs
+lazy from raftfs_cli.process import termination
 
 app = typer.Typer(
     help="""Save a cluster's address and credentials under a name.
@@ -190,8 +192,6 @@ def _require_unused(saved: SavedConnections, name: str) -> None:
 
 
 def _parse_urls(urls: str) -> tuple[str, ...]:
-    from raftfs.client.options import resolve_endpoints
-
     return resolve_endpoints(urls)
 
 
@@ -223,10 +223,6 @@ def _reject_inherited_credentials(old: Connection, changes: dict[str, Any]) -> N
 
 def _validate(new: Connection, *, should_connect: bool) -> None:
     """Raise an error if the credentials are malformed or, with ``should_connect``, if the connection does not work."""
-    from raftfs.client import AsyncClient
-    from raftfs_cli.arguments.connection import transport_kwargs
-    from raftfs_cli.process import termination
-
     client = AsyncClient(connection=new, **transport_kwargs())
 
     async def identify() -> None:

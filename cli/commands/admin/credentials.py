@@ -1,19 +1,14 @@
 """Shared options and helpers of the commands for tokens, personal keys, users and bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftfs.common.amounts import accept_minutes, parse_duration
 from raftfs.common.disk.private_files import open_private
 from raftfs_cli.arguments.amounts import parsing_option
-
-if TYPE_CHECKING:
-    from raftfs.models import TokenEntry, Whoami
-    from raftfs.models.sign_in import Binding
+lazy from raftfs.models import TokenEntry, Whoami
+lazy from raftfs.models.sign_in import Binding
 
 
 @contextmanager

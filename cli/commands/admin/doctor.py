@@ -1,10 +1,9 @@
 """``raftfs doctor``: diagnose a cluster and suggest a fix for each problem."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -13,11 +12,14 @@ from raftfs.common.wording import plural
 from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.transfer_check import TransferCheck
-    from raftfs.diagnosis import Diagnosis, HealthProblem
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.doctor import diagnose_with_transfers
+lazy from raftfs.client.http.request import Request
+lazy from raftfs.client.transfer_check import TransferCheck
+lazy from raftfs.config import NodeConfig
+lazy from raftfs.diagnosis import Diagnosis, HealthProblem
+lazy from raftfs.models.replication import FollowStatus
+lazy from raftfs.server.offline.check import check_files
 
 
 @connection.with_client_options
@@ -39,7 +41,7 @@ def doctor(
     local = [] if config is None else _find_node_config_problems(config)
     try:
         found, transfers, not_replicated = connection.run_with_client(lambda client: _diagnose(client, local))
-    except (Unavailable, DeadlineExceeded):
+    except Unavailable, DeadlineExceeded:
         for line in (line for finding in local for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)
         raise
@@ -60,8 +62,6 @@ def doctor(
 
 
 async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Diagnosis, TransferCheck, list[str]]:
-    from raftfs.client.doctor import diagnose_with_transfers
-
     found, transfers = await diagnose_with_transfers(client, local)
     has_quorum = any(probe.status is not None and probe.status.quorum for probe in found.probes)
     return found, transfers, await _list_not_replicated(client) if has_quorum else []
@@ -69,15 +69,10 @@ async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Di
 
 async def _list_not_replicated(client: AsyncClient) -> list[str]:
     """Describe what a standby lacks. Much of it is left out by choice, so it must not fail the diagnosis."""
-    import asyncio
-
-    from raftfs.client.http.request import Request
-    from raftfs.models.replication import FollowStatus
-
     try:
         async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
             status = await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
-    except (RaftfsError, TimeoutError):
+    except RaftfsError, TimeoutError:
         return []  # the diagnosis makes the same request, and reports its failure
     if status.marker is None or status.marker.is_promoted:
         return []
@@ -90,10 +85,6 @@ async def _list_not_replicated(client: AsyncClient) -> list[str]:
 
 
 def _find_node_config_problems(config: Path) -> list[HealthProblem]:
-    from raftfs.config import NodeConfig
-    from raftfs.diagnosis import HealthProblem
-    from raftfs.server.offline.check import check_files
-
     try:
         notes = check_files(NodeConfig.load(config))
     except RaftfsError as error:

@@ -1,9 +1,7 @@
 """``raftfs cluster fsck``: verify all data of a running cluster or of one stopped node, and repair corruption."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -13,11 +11,12 @@ from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Damage, ScrubReport
-    from raftfs.server.offline.fsck import Report
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Damage, ScrubReport
+lazy from raftfs.server.data_directory import explaining_permission_errors, offline_access
+lazy from raftfs.server.offline.fsck import Report, as_json, examine
+lazy from raftfs.server.offline.fsck import repair as repair_all
+lazy from raftfs_cli.commands.admin.recover import resolve_data_dir
 
 _SCRUB_REQUESTS_MAX: Final = 5  # each makes the members that have finished read everything again
 
@@ -47,11 +46,6 @@ def fsck(
 
     Exits with code 9 if corruption remains, and with code 5 if a member is unreachable.
     """
-    from raftfs.server.data_directory import explaining_permission_errors, offline_access
-    from raftfs.server.offline.fsck import as_json, examine
-    from raftfs.server.offline.fsck import repair as repair_all
-    from raftfs_cli.commands.admin.recover import resolve_data_dir
-
     if config is None and data_dir is None:
         if repair or chunks:
             raise typer.BadParameter(

@@ -1,19 +1,22 @@
 """``raftfs kubernetes``: create the Secrets of the Helm chart, and run its Jobs."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.environment import CERT_VARIABLE
+lazy from raftfs.common.net.tokens import read_token
+lazy from raftfs.interfaces.csi.kubernetes import Kubernetes
+lazy from raftfs_cli.kubernetes import chart_tokens, jobs, preconditions
+lazy from raftfs_cli.kubernetes.directory_tokens import reconcile_directory_tokens
+lazy from raftfs_cli.kubernetes.secrets import build_secrets
+lazy from raftfs_cli.kubernetes.witness_rollout import WitnessRollout
 
 app = typer.Typer(help="Create the Secrets of the Helm chart, and run its Jobs.")
 
@@ -48,8 +51,6 @@ def secrets(
     renews certificates that expire within 30 days. The CA's key is not part of the output. Keep DIR, and keep it
     private.
     """
-    from raftfs_cli.kubernetes.secrets import build_secrets
-
     found = build_secrets(
         folder, release, namespace, host or [], s3_key or [], lambda path: output.say(f"created {path}"), fullname
     )
@@ -80,11 +81,6 @@ def prepare(
     --witness applies only to a cluster whose placement has never been set.
     Each --directory gets a token kubernetes-directory-NAME in a Secret, and all other such tokens are revoked.
     """
-    from raftfs.common.net.tokens import read_token
-    from raftfs.interfaces.csi.kubernetes import Kubernetes
-    from raftfs_cli.kubernetes import chart_tokens, jobs
-    from raftfs_cli.kubernetes.directory_tokens import reconcile_directory_tokens
-
     tokens = {
         chart_tokens.NAME_PREFIX + Path(file).stem: (read_token(f"@{file}"), [grant] if grant else [])
         for file, _, grant in (text.partition("=") for text in token_files)
@@ -113,10 +109,6 @@ def update_witness(
 
     The chart runs this command after each installation and upgrade. It waits until the witness is ready.
     """
-    from raftfs.interfaces.csi.kubernetes import Kubernetes
-    from raftfs_cli.kubernetes import jobs
-    from raftfs_cli.kubernetes.witness_rollout import WitnessRollout
-
     api = Kubernetes.in_cluster()
 
     async def work(client: AsyncClient) -> None:
@@ -149,9 +141,6 @@ def check_upgrade(
 
     The chart runs this command before each upgrade and rollback, with an --endpoint for each pod.
     """
-    from raftfs.client.environment import CERT_VARIABLE
-    from raftfs_cli.kubernetes import jobs, preconditions
-
     if not connection.endpoints():
         raise typer.BadParameter("specify the URL of each pod", param_hint="--endpoint")
     preconditions.validate_configs(node_config, pods[0], frontend_config)

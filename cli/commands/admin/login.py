@@ -1,11 +1,9 @@
 """``raftfs login`` and ``raftfs logout``: single sign-on on the command line."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+from typing import Annotated, Final, Literal
 
 import typer
 
@@ -25,10 +23,11 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.credentials import grants_text
 from raftfs_cli.commands.admin.tokens import person_text
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.sign_in import Credential, ProviderDetails
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.http.session_keeper import fetch_cluster_identity
+lazy from raftfs.common.net.tokens import read_jwt
+lazy from raftfs.models.sign_in import Credential, ProviderDetails
+lazy from raftfs_cli.commands.admin import browser_sign_in
 
 Flow = Literal["auto", "device", "redirect"]
 _REDIRECT_PORT_DEFAULT: Final = 7430
@@ -70,7 +69,6 @@ def login(
     The session is stored for your user. Commands, mounts and Python programs use it for the same connection or
     endpoints, unless they are given a token.
     """
-    from raftfs.common.net.tokens import read_jwt
 
     async def work(client: AsyncClient) -> Credential:
         cluster = await _fetch_cluster_identity(client)
@@ -146,8 +144,6 @@ def logout() -> None:
 
 
 async def _fetch_cluster_identity(client: AsyncClient) -> str | None:
-    from raftfs.client.http.session_keeper import fetch_cluster_identity
-
     return await fetch_cluster_identity(client._transport.fetch_without_session, client.options)
 
 
@@ -172,8 +168,6 @@ async def _choose_provider(client: AsyncClient, name: str | None) -> str:
 async def _run_flow(
     client: AsyncClient, provider: ProviderDetails, flow: Flow, port: int, *, may_open_browser: bool
 ) -> Credential:
-    from raftfs_cli.commands.admin import browser_sign_in
-
     use_browser = may_open_browser and browser_sign_in.has_browser()
     if flow == "device" or (flow == "auto" and provider.device_flow):
         try:

@@ -1,13 +1,11 @@
 """``raftfs import``: copies buckets from MinIO or another S3 store."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import msgspec
 import typer
@@ -18,10 +16,8 @@ from raftfs.common.wording import human_bytes, plural
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.progress import Quiet
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.copying.migration import Difference, ImportReport
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.copying.migration import Difference, ImportReport, S3Source, import_buckets
 
 _PROGRESS_LINE_S: Final = 10.0
 
@@ -84,8 +80,6 @@ def import_(
 
     Prints everything that it leaves out or that differs, and then exits with 1.
     """
-    from raftfs.copying.migration import S3Source, import_buckets
-
     if verify and (dry_run or delete or overwrite):
         raise typer.BadParameter("--verify cannot be combined with --dry-run, --delete or --overwrite")
     source = S3Source(url, ca=source_ca)

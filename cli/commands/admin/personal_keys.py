@@ -1,7 +1,5 @@
 """The personal keys of the person who is signed in: ``token ... --personal``, and its alias ``key``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,13 +1,12 @@
 """``raftfs cluster recover``: turn a surviving node into a single-node cluster after a permanent loss of quorum."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 import typer
@@ -17,12 +16,9 @@ from raftfs.common.disk import text_files
 from raftfs.common.wording import describe_decode_error, plural
 from raftfs.errors import ConfigError, Conflict, InvalidRequest
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from raftfs.config import NodeConfig
-    from raftfs.server.offline.recovery import Lost, Recovery, Survey, Survivor
+lazy from raftfs.config import NodeConfig
+lazy from raftfs.server.offline.joining import open_joining_node
+lazy from raftfs.server.offline.recovery import Lost, Recovery, Survey, Survivor, choose, survivor
 
 
 def recover(
@@ -56,8 +52,6 @@ def recover(
     Exits with code 4 if there is nothing to recover or if another surviving node has more data. If the command rejects
     the recovery, it changes nothing.
     """
-    from raftfs.server.offline.recovery import choose, survivor
-
     where, values = resolve_data_dir(config, data_dir)
     if join:
         if dry_run or verify or compare:
@@ -106,8 +100,6 @@ def resolve_data_dir(
     config: Path | None, data_dir: Path | None, node_id: str | None = None
 ) -> tuple[Path, NodeConfig | None]:
     """Return a node's data directory, and its settings if --config is given."""
-    from raftfs.config import NodeConfig
-
     if (config is None) == (data_dir is None):
         raise typer.BadParameter("specify either --config FILE or --data-dir DIRECTORY")
     if config is None:
@@ -118,8 +110,6 @@ def resolve_data_dir(
 
 
 def _load_recovery_survey(path: Path) -> Survey:
-    from raftfs.server.offline.recovery import Survey
-
     try:
         return msgspec.json.decode(text_files.read(path), type=Survey)
     except (msgspec.MsgspecError, text_files.NotTextError) as error:
@@ -140,8 +130,6 @@ def _resume_recovery(found: Survivor, pending: Recovery, dry_run: bool) -> None:
 
 
 def _set_state_aside_for_join(data_dir: Path, yes: bool) -> None:
-    from raftfs.server.offline.joining import open_joining_node
-
     with _log_errors_only(), open_joining_node(data_dir) as found:
         if not yes:
             output.say(

@@ -1,12 +1,10 @@
 """``raftfs token``: create, list and revoke access tokens, and show the caller's permissions."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import typer
 
@@ -19,11 +17,11 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin import personal_keys
 from raftfs_cli.commands.admin.credentials import grants_text, parse_expiry, reserving_secret_file
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import ShareEntry, TokenEntry, Whoami
-    from raftfs.models.sign_in import Binding
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.legacy import revoke_token_and_its_shares
+lazy from raftfs.common.net.tokens import digest_of, read_or_create_token, read_secret_file
+lazy from raftfs.models import ShareEntry, TokenEntry, Whoami
+lazy from raftfs.models.sign_in import Binding
 
 _SHARES_SHOWN_MAX: Final = 20
 
@@ -154,8 +152,6 @@ def _reject_conflicting_secrets(options: list[str], certificate: bool, s3: bool)
 
 
 def _read_token(file: Path | None) -> str | None:
-    from raftfs.common.net.tokens import digest_of
-
     text = read_s3_secret(file, None)
     if text is None:
         return None
@@ -437,8 +433,6 @@ async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareE
 
 
 async def _revoke_token(name: str, with_shares: bool, client: AsyncClient) -> None:
-    from raftfs.client.legacy import revoke_token_and_its_shares
-
     await (revoke_token_and_its_shares(client, name) if with_shares else client.admin.tokens.revoke(name))
 
 
@@ -481,8 +475,6 @@ def _warn_if_auth_disabled(has_auth: bool) -> None:
 
 def _load_or_create_token(file: Path) -> tuple[str, str]:
     """Return the token in ``file`` and its SHA-256 in hex. If the file is missing, create it with a new token."""
-    from raftfs.common.net.tokens import digest_of, read_or_create_token
-
     token = read_or_create_token(file)
     digest = digest_of(token)
     if digest is None:
@@ -494,8 +486,6 @@ def _load_or_create_token(file: Path) -> tuple[str, str]:
 
 def read_s3_secret(file: Path | None, variable: str | None) -> str | None:
     """Return the secret that the user chose, if any. Arguments are visible to other users, so none holds a secret."""
-    from raftfs.common.net.tokens import read_secret_file
-
     if variable is not None:
         if variable not in os.environ:
             raise ConfigError("the variable of --secret-env is not set: specify its name, without $, and export it")

@@ -1,9 +1,7 @@
 """``raftfs uploads``: list and abort unfinished uploads."""
 
-from __future__ import annotations
-
 from datetime import timedelta
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -13,10 +11,8 @@ from raftfs.errors import UpgradeUnfinished
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.api.admin.uploads import UnfinishedUpload
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.admin.uploads import UnfinishedUpload
 
 _HEADINGS: Final = ("SIZE", "IDLE", "EXPIRES", "TYPE", "PATH")
 

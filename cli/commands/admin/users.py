@@ -1,9 +1,7 @@
 """``raftfs user``, ``raftfs policy`` and ``raftfs service-account``: S3 keys whose permissions come from policies."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -14,10 +12,9 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.credentials import parse_expiry
 from raftfs_cli.commands.admin.tokens import read_s3_secret
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.users import AccessPolicy, ServiceAccount, User
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.common.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, make_s3_secret
+lazy from raftfs.models.users import AccessPolicy, ServiceAccount, User
 
 user_app = typer.Typer(help="Manage users: S3 keys whose permissions come from access policies.")
 policy_app = typer.Typer(help="Manage the access policies of users, which are written as IAM policies.")
@@ -239,8 +236,6 @@ def _read_document(file: Path) -> str:
 
 
 def _chosen_secret(file: Path | None, variable: str | None) -> str | None:
-    from raftfs.common.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE
-
     if file is not None and variable is not None:
         raise typer.BadParameter("cannot be combined with --secret-from", param_hint="--secret-env")
     secret = redact(read_s3_secret(file, variable))
@@ -250,8 +245,6 @@ def _chosen_secret(file: Path | None, variable: str | None) -> str | None:
 
 
 def _make_secret() -> str:
-    from raftfs.common.net.tokens import make_s3_secret
-
     return make_s3_secret()
 
 

@@ -1,12 +1,11 @@
 """``raftfs bucket``: the top-level directories as S3 buckets, with their settings and usage."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
+lazy import json
 
 import typer
 
@@ -25,11 +24,12 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.bucket_details import describe_bucket, describe_history, describe_versioning
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.public_access import SEARCH_S, advise_ending, find_command, name_sources, reporting_activation
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.buckets import Bucket
-    from raftfs.models.public_access import PublicAccess
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.transfer import for_each
+lazy from raftfs.models.bucket_policy import parse_policy
+lazy from raftfs.models.buckets import CORS_METHODS, Bucket, BucketSettings, CorsRule
+lazy from raftfs.models.public_access import PublicAccess
+lazy from raftfs.models.validation import build_model
 
 app = typer.Typer(help="Manage S3 buckets, which are the top-level directories.", no_args_is_help=True)
 
@@ -110,8 +110,6 @@ def list_buckets() -> None:
 
 
 async def _list_with_access(client: AsyncClient) -> list[tuple[Bucket, PublicAccess | None]]:
-    from raftfs.client.api.transfer import for_each  # imported late, like the client, to keep startup fast
-
     found = await client.buckets.list(history_bytes=True)
     access_by_name = {}
 
@@ -256,9 +254,6 @@ def _parse_settings(
     notifications: str | None,
     ownership: str | None,
 ) -> dict[str, Any]:
-    from raftfs.models.buckets import CORS_METHODS, BucketSettings, CorsRule
-    from raftfs.models.validation import build_model
-
     if origins and cors is not None:
         raise typer.BadParameter("--cors-origin cannot be combined with --cors")
     settings: dict[str, Any] = {}
@@ -297,8 +292,6 @@ def _read_text(file: str) -> str:
 
 
 def _read_json(file: str) -> Any:
-    import json
-
     if file == _NONE:
         return None
     try:
@@ -308,8 +301,6 @@ def _read_json(file: str) -> Any:
 
 
 def _read_policy(file: str, bucket: str) -> str:
-    from raftfs.models.bucket_policy import parse_policy
-
     if file == _NONE:
         return ""
     document = _read_text(file)

@@ -1,13 +1,12 @@
 """``raftfs tx``, ``raftfs meta`` and ``raftfs quota``: transactions, metadata and directory quotas."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from pydantic import ValidationError
 
 from raftfs.common.amounts import parse_count, parse_size
 from raftfs.common.disk import text_files
@@ -15,11 +14,9 @@ from raftfs.common.revisions import FileRevision
 from raftfs.errors import InvalidRequest
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Quota
-    from raftfs.models.transactions import TransactionResult
+lazy from raftfs.client import AsyncClient, Transaction
+lazy from raftfs.models import Quota, wrong_fields
+lazy from raftfs.models.transactions import TransactionRequest, TransactionResult
 
 
 @connection.with_client_options
@@ -35,12 +32,6 @@ def tx(
     The operations in "do" are applied only if all conditions in "if" hold. The HTTP API reference lists all operations
     under Transactions.
     """
-    from pydantic import ValidationError
-
-    from raftfs.client import Transaction
-    from raftfs.models import wrong_fields
-    from raftfs.models.transactions import TransactionRequest
-
     data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     try:
         request = TransactionRequest.model_validate_json(text_files.decode(data))

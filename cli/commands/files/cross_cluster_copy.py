@@ -1,17 +1,12 @@
 """``raftfs cp`` from the store of one connection to that of another. The data passes through this machine."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.client.api.exact_ranges import read_exactly
 from raftfs.errors import InvalidRequest, IsADirectory
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Entry
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Entry
 
 
 async def copy_between_clusters(

@@ -1,17 +1,12 @@
 """``raftfs trash list``: list deleted files and directories that can be restored."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
 
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Version
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Version
 
 
 def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: bool) -> None:

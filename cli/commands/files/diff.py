@@ -1,7 +1,5 @@
 """``raftfs diff``: compare two versions of a file, two files or two directories, either local or in the store."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys
@@ -9,7 +7,7 @@ import tempfile
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -25,9 +23,8 @@ from raftfs_cli.commands.files.transfer import SkippedFileReporter
 from raftfs_cli.selection import parse_location
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_omissions
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient, SyncSummary
+lazy from raftfs.client import AsyncClient, SyncSummary
+lazy from raftfs.client.synchronization import remote_sync
 
 _EXIT_DIFFERENT: Final = 1  # the same exit code as diff(1)
 
@@ -66,8 +63,6 @@ def diff(
                 raise InvalidRequest(
                     f"{old} is a directory: specify a past state (such as --at yesterday) or a second directory"
                 )
-            from raftfs.client.synchronization import remote_sync  # imported lazily: few commands hash files
-
             return _print_diff_and_return_equal(
                 await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision, omissions)
             )

@@ -1,7 +1,5 @@
 """``raftfs edit``: edit a stored file without losing the user's text or overwriting concurrent changes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil
@@ -12,7 +10,7 @@ import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 from raftfs.client.local import durability
 from raftfs.client.local.names import safe_local_path
@@ -22,10 +20,11 @@ from raftfs.common.disk import portability
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound, RaftfsError
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Entry
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.versions import locate
+lazy from raftfs.client.http.encoding import guess_content_type
+lazy from raftfs.common.disk.file_attributes import for_new_contents
+lazy from raftfs.models import Entry
 
 _DEFAULT_EDITOR: Final = "notepad" if sys.platform == "win32" else "vi"
 _EDITOR_RUN_S_MIN: Final = 2.0
@@ -90,8 +89,6 @@ def _create_edit_directory() -> Path:
 
 async def _download_for_edit(client: AsyncClient, path: str, copy: Path) -> Entry | None:
     """Download the current file to ``copy`` and return its entry, or None if the file does not exist."""
-    from raftfs.client.api.versions import locate
-
     try:
         entry, at = await locate(client, path)
     except NotFound:
@@ -132,9 +129,6 @@ def _flush_edits(copy: Path) -> None:
 
 
 async def _upload_if_unchanged(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
-    from raftfs.client.http.encoding import guess_content_type
-    from raftfs.common.disk.file_attributes import for_new_contents
-
     condition: dict[str, Any] = {"if_absent": True, "parents": True, "content_type": guess_content_type(path)}
     if before is not None:
         metadata = for_new_contents(before.metadata)

@@ -1,11 +1,9 @@
 """``raftfs history`` and ``snapshot``: old versions of files, and snapshots of the tree."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -21,10 +19,9 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.object_lock import describe_lock
 from raftfs_cli.terminal.omissions import reporting_omissions
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Entry, Forgotten, SnapshotEntry, Version, VersionList
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Entry, Forgotten, SnapshotEntry, Version, VersionList
+lazy from raftfs_cli.commands.files.partial_undelete import undelete_retained_entries
 
 app = typer.Typer(help="List, restore and permanently delete the versions of a file.")
 snapshot_app = typer.Typer(help="Manage named, read-only snapshots of the whole file tree.")
@@ -182,8 +179,6 @@ def undelete(
         except Pruned:
             if chosen is None:
                 raise
-        from raftfs_cli.commands.files.partial_undelete import undelete_retained_entries
-
         source = paths.normalize(path)
         destination = source if target is None else paths.normalize(target)
         with client._new_holds() as holds:

@@ -1,8 +1,6 @@
 """``raftfs history-policy``: keeps the versions in a directory for longer than the cluster's history does."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,11 +14,9 @@ from raftfs_cli.arguments.history_shortening import find_lowered_policy, find_po
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.history_policy import describe_policy
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Settings
-    from raftfs.models.buckets import HistoryPolicyStatus
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Settings
+lazy from raftfs.models.buckets import HistoryPolicyStatus
 
 app = typer.Typer(help="Keep a directory's old versions for longer than the cluster's history.", no_args_is_help=True)
 

@@ -1,7 +1,5 @@
 """``raftfs lease``: run a command on only one machine at a time, and show or release leases."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes
@@ -11,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -22,10 +20,9 @@ from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.api.leases import AsyncLease
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.leases import AsyncLease
+lazy from raftfs.client.environment import LEASE_VARIABLE
 
 KILL_GRACE_S: Final = 10.0
 
@@ -89,8 +86,6 @@ def run(
 
 
 async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
-    from raftfs.client.environment import LEASE_VARIABLE
-
     children, stopped = ProcessTree(), list[int]()
 
     def stop(number: int) -> None:

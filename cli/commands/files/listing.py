@@ -1,12 +1,10 @@
 """Commands that list and find files: ``raftfs ls``, ``tree``, ``stat``, ``du`` and ``find``."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 import typer
 
@@ -23,12 +21,13 @@ from raftfs_cli.terminal.file_names import display_name
 from raftfs_cli.terminal.object_lock import describe_lock
 from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.public_access import PublicTally, describe_entry
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.api.omissions import Omissions
-    from raftfs.models import Entry, EntryList
-    from raftfs.models.public_access import PublicAccess, PublicEntryList
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api import legacy
+lazy from raftfs.client.api.listing import iter_pages
+lazy from raftfs.client.api.omissions import Omissions
+lazy from raftfs.client.api.versions import locate
+lazy from raftfs.models import Entry, EntryList
+lazy from raftfs.models.public_access import PublicAccess, PublicEntry, PublicEntryList
 
 HumanSizes = Annotated[
     bool, typer.Option("--human", "--human-readable", "-h", help="Print human-readable sizes, such as 1.5 MiB.")
@@ -125,10 +124,6 @@ async def _list_pages(
     client: AsyncClient, path: str, *, omissions: Omissions, **options: Any
 ) -> AsyncIterator[EntryList]:
     """Yield all pages of a listing at one revision. The listing of a file contains only that file."""
-    from raftfs.client.api.listing import iter_pages
-    from raftfs.client.api.versions import locate
-    from raftfs.models import EntryList
-
     try:
         async for page in iter_pages(client, path, skip_pruned=True, **options):
             for pruned in page.pruned:
@@ -436,9 +431,6 @@ async def _search_public(
     client: AsyncClient, top: str, name: str | None, omissions: Omissions
 ) -> AsyncIterator[EntryList | PublicEntryList]:
     """Like ``_search_by_name``, with the entries' sources of public access where the servers can tell them."""
-    from raftfs.client.api import legacy
-    from raftfs.models.public_access import PublicEntry, PublicEntryList
-
     options = connection.read_option_kwargs()
     if not _reads_the_past(options):
         try:

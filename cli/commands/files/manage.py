@@ -1,11 +1,9 @@
 """Commands that rearrange files in the store: ``raftfs mkdir``, ``rm``, ``mv``, ``cp`` and ``compose``."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import AsyncIterator, Callable
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -19,10 +17,9 @@ from raftfs_cli.commands.files import transfer
 from raftfs_cli.commands.files.cross_cluster_copy import copy_between_clusters
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Entry
+lazy from raftfs.client import AsyncClient, Slice
+lazy from raftfs.client.http.body import make_body, spool_to_seekable
+lazy from raftfs.models import Entry
 
 SourcesAndTarget = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_store_path)
@@ -183,8 +180,6 @@ def compose(
     DST can be one of the parts: `raftfs compose /log /log /log.1` appends /log.1 to /log. If a file name itself ends in
     @ and a number, add @0, as in PATH@5@0.
     """
-    from raftfs.client import Slice
-    from raftfs.client.http.body import make_body, spool_to_seekable
 
     async def join(client: AsyncClient) -> AsyncIterator[Entry]:
         found: list[Any] = []

@@ -1,10 +1,7 @@
 """Undeletes a directory file by file. The store undeletes it in one step only if none of its files was pruned."""
 
-from __future__ import annotations
-
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.client.api.listing import iter_pages
@@ -13,11 +10,9 @@ from raftfs.client.api.transfer import for_each
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import DirectoryNotEmpty, Forbidden, Pruned
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.api.omissions import Omissions
-    from raftfs.models import Entry
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.omissions import Omissions
+lazy from raftfs.models import Entry
 
 
 async def undelete_retained_entries(

@@ -1,18 +1,14 @@
 """``raftfs snapshot restore``: roll a directory back to a snapshot, a time or a revision."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from raftfs.common.wording import plural
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient, RestoreSummary
+lazy from raftfs.client import AsyncClient, RestoreSummary
 
 
 @connection.with_client_options

@@ -1,12 +1,10 @@
 """``raftfs retention``: object lock, which protects versions of files against permanent deletion."""
 
-from __future__ import annotations
-
 import re
 import sys
 import time
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -21,10 +19,9 @@ from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, continue_question
 from raftfs_cli.terminal.object_lock import describe_lock, format_retain_until
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.transfer import for_each
+lazy from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
 
 app = typer.Typer(help="Protect versions of files against permanent deletion with object lock.")
 
@@ -113,8 +110,6 @@ def set_(
 
     With -r, files whose retention forbids the change are reported and skipped, and the exit code is 7.
     """
-    from raftfs.client.api.transfer import for_each
-
     _require_period_with_mode(mode, until, "UNTIL")
     if recursive and revision is not None:
         raise typer.BadParameter("a revision belongs to a single file, so it cannot be combined with -r")
@@ -247,7 +242,7 @@ def _parse_until(text: str, confirmation: Confirmation) -> int:
     except InvalidRequest as error:
         try:
             until_s = datetime.fromisoformat(text).timestamp()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise typer.BadParameter(f"{error.detail}; a date looks like 2030-01-31", param_hint="UNTIL") from None
     if not time.time() < until_s <= limits.RETAIN_UNTIL_MS_MAX / 1000:
         raise typer.BadParameter(f"{text} must end in the future, and before the year 10000", param_hint="UNTIL")

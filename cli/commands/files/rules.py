@@ -1,10 +1,8 @@
 """``raftfs lifecycle``: lifecycle rules, which delete files and noncurrent versions by age."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -17,10 +15,10 @@ from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.arguments.history_shortening import find_drastic_rules
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models.lifecycle import Lifecycle, LifecyclePass, LifecyclePreview, LifecycleRule
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.common.paths import is_inside, normalize
+lazy from raftfs.models.lifecycle import Lifecycle, LifecyclePass, LifecyclePreview, LifecycleRule
+lazy from raftfs.models.validation import build_model
 
 app = typer.Typer(help="Manage lifecycle rules, which delete files and old versions by age.", no_args_is_help=True)
 
@@ -62,9 +60,6 @@ def set_rule(
 
     Without --history, an expired file can be restored with `raftfs trash restore` for one day.
     """
-    from raftfs.models.lifecycle import LifecycleRule
-    from raftfs.models.validation import build_model
-
     if (expire, history, keep) == (None, None, None):
         raise typer.BadParameter("specify at least one of --expire, --history and --keep")
     if "" in (path, prefix):  # an unset shell variable must not select all files
@@ -111,7 +106,6 @@ def list_rules(
     path: Annotated[str, store_paths.path_argument(help="Show only the rules that affect this directory.")] = "/",
 ) -> None:
     """List lifecycle rules, with the result of the last pass over each directory and what is paused or overdue."""
-    from raftfs.common.paths import is_inside, normalize
 
     async def work(client: AsyncClient) -> tuple[list[Lifecycle], list[str]]:
         top = normalize(path)
@@ -218,8 +212,6 @@ def resume_rules(path: _Subtree = "/", dry_run: _DryRun = False) -> None:
 
 
 async def _rules_below(client: AsyncClient, path: str) -> list[Lifecycle]:
-    from raftfs.common.paths import is_inside
-
     if not path:  # an unset shell variable must not select all rules
         raise InvalidRequest("the path must not be empty; for all rules, use / or omit it")
     top = (await client.stat(path)).path  # a mistyped path must not look like a directory without rules

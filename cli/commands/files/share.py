@@ -1,12 +1,10 @@
 """``raftfs share``: share links for people without a token, and publicly readable paths."""
 
-from __future__ import annotations
-
 import math
 import sys
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
@@ -20,10 +18,9 @@ from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.public_access import advise_ending, name_sources
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import ShareEntry
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.transfer import for_each
+lazy from raftfs.models import ShareEntry
 
 app = typer.Typer(help="Manage share links and public paths, which give read access without a token.")
 
@@ -156,8 +153,6 @@ def _warn_about_limitations(link: str, entry: ShareEntry, requested_s: float) ->
 
 async def _revoke_acls(top: str, client: AsyncClient) -> int:
     """Make the public versions at or below a path private, and return their number."""
-    from raftfs.client.api.transfer import for_each  # imported late, like the client, to keep startup fast
-
     entry = await client.stat(top)
     public = [entry.path] if entry.public else []
     if entry.type == "directory":

@@ -1,13 +1,11 @@
 """``raftfs sync``: synchronize two directories, each of which is local, in the store, or in another store."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
@@ -23,9 +21,9 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.help_text import RAW_ARGS_KEY
 from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient, BothSummary, SyncSummary
+lazy from raftfs.client import AsyncClient, BothSummary, SyncSummary
+lazy from raftfs.client.local.filters import parse_pattern_file
+lazy from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
 _URL_AND_PATH: Final = re.compile(r"(https?://.+?):(/(?!/).*)")
 
@@ -266,8 +264,6 @@ def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
 
 def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
     """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync.put``."""
-    from raftfs.client.local.filters import parse_pattern_file
-
     patterns: list[str] = []
     remaining = iter(words)
     for word in remaining:
@@ -324,8 +320,6 @@ async def _sync_one_way(
 
 def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:
     """Return a client for the store that one side of a sync names. One store's token is never sent to another."""
-    from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
-
     if side.url is None:
         if side.local is None and not selection.is_selected(side.connection):
             return type(client)(**connection.client_kwargs_for(side.connection))

@@ -1,14 +1,12 @@
 """``raftfs put``, ``append``, ``get`` and ``cat``: copy files and directories between this machine and the store."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
+from typing import IO, Annotated, Any, Literal
 
 import typer
 
@@ -34,11 +32,11 @@ from raftfs_cli.selection import parse_location
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.client.api.omissions import Omissions
-    from raftfs.models import Entry
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.omissions import Omissions
+lazy from raftfs.client.api.transfer import for_each, is_local_file_error
+lazy from raftfs.client.local.files import descriptor_for_path
+lazy from raftfs.models import Entry
 
 Ack = Literal["quorum", "all"]
 AckOption = Annotated[
@@ -136,8 +134,6 @@ class _PutCommand:
     async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
         """Validate all sources, upload them, and return the resulting entries. Unreadable files and files with
         invalid names are added to ``skipped``."""
-        from raftfs.client.api.transfer import for_each, is_local_file_error
-
         into = targets.target_must_be_directory(self.sources, self.target)
         if not into:
             into = self.sources != [targets.STDIO] and await is_store_directory(client, self.target)
@@ -296,8 +292,6 @@ def get(
 
 async def _stat_source(client: AsyncClient, path: str, options: dict[str, Any]) -> Entry:
     """Like ``stat``, but also finds a directory whose old metadata was pruned, because its files may be intact."""
-    from raftfs.models import Entry
-
     try:
         return await client.stat(path, **options)
     except Pruned:
@@ -364,8 +358,6 @@ def _download_to_stdout(sources: list[str], quiet: bool) -> None:
 
 def _is_stdout(target: str) -> bool:
     """Return True if a local path is an alias of /dev/stdout, in which case nothing else may be printed there."""
-    from raftfs.client.local.files import descriptor_for_path
-
     return descriptor_for_path(target) == 1
 
 
@@ -374,7 +366,7 @@ async def is_store_directory(client: AsyncClient, path: str) -> bool:
         return True
     try:
         return (await client.stat(path)).type == "directory"
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         return False
     except Forbidden:  # a token that may only upload can look up directories, but not files
         return False

@@ -1,11 +1,9 @@
 """``raftfs trash``: list, restore and permanently delete the deleted files that the history still has."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,10 +17,10 @@ from raftfs_cli.commands.files.history import undelete
 from raftfs_cli.commands.files.listing import HumanSizes
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Version
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.listing import iter_pages
+lazy from raftfs.client.api.transfer import for_each
+lazy from raftfs.models import Version
 
 app = typer.Typer(help="List, restore and permanently delete deleted files.")
 
@@ -91,8 +89,6 @@ def empty(
 
 async def _find_deleted_files(top: str, client: AsyncClient) -> dict[str, StoreRevision]:
     """Return the path of each deleted file, also in deleted directories, with the revision of its last deletion."""
-    from raftfs.client.api.listing import iter_pages  # imported late, like the client, to keep startup fast
-
     found: dict[str, StoreRevision] = {}
     async for deleted in _iter_trash(client, top):
         assert deleted.until is not None, "it was deleted"
@@ -119,8 +115,6 @@ async def _iter_trash(client: AsyncClient, top: str) -> AsyncIterator[Version]:
 
 
 async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClient) -> _Outcome:
-    from raftfs.client.api.transfer import for_each  # imported late, like the client, to keep startup fast
-
     done = _Outcome()
 
     async def delete(path: str) -> None:

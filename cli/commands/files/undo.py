@@ -1,11 +1,9 @@
 """``raftfs changes`` lists what one token or person has changed, and ``raftfs undo`` reverses it."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections import Counter
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -15,11 +13,9 @@ from raftfs.errors import InvalidRequest, Pruned
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.confirmation import continue_question
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import WatchEvent
-    from raftfs.models.undo import UndoneChange, UndoResult
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import WatchEvent
+lazy from raftfs.models.undo import UndoneChange, UndoResult
 
 _PLANNED: Final = {"restored": "restore", "removed": "remove", "moved": "move back"}
 _PREVIEW_PATHS_MAX: Final = 20

@@ -1,7 +1,5 @@
 """``raftfs csi``: the programs of the CSI driver, which the Helm chart runs, and a list of its volumes."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys
@@ -18,6 +16,17 @@ from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option, size_parser
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.terminal import output
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.interfaces.csi.kubernetes import Kubernetes
+lazy from raftfs.interfaces.csi.node.mounter import Mounter
+lazy from raftfs.interfaces.csi.node.plugin import NodePlugin
+lazy from raftfs.interfaces.csi.node.volume_limits import NodeLimits, VolumeLimits
+lazy from raftfs.interfaces.csi.provision_loop import ProvisionLoop
+lazy from raftfs.interfaces.csi.provisioner import Provisioner
+lazy from raftfs.interfaces.csi.volume_store import VolumeStore
+lazy from raftfs.interfaces.mount.kernel.device import find_fusermount
+lazy from raftfs_cli.process import termination
+lazy from raftfs_cli.process.serving import serve, set_up_logging
 
 DriverName = Annotated[str, typer.Option(metavar="NAME", help="Name of the CSIDriver object.")]
 Root = Annotated[
@@ -66,13 +75,6 @@ def provision(
 
     It runs in a Kubernetes pod, and needs a token with the admin role for the root directory. You can run several.
     """
-    from raftfs.client import AsyncClient
-    from raftfs.interfaces.csi.kubernetes import Kubernetes
-    from raftfs.interfaces.csi.provision_loop import ProvisionLoop
-    from raftfs.interfaces.csi.provisioner import Provisioner
-    from raftfs.interfaces.csi.volume_store import VolumeStore
-    from raftfs_cli.process import termination
-    from raftfs_cli.process.serving import set_up_logging
 
     async def run() -> None:
         options = connection.client_kwargs()
@@ -105,12 +107,6 @@ def node(
     It needs `raftfs csi mounter` on the same node, and can be restarted without affecting pods.
     """
     require_extra()
-    from raftfs.client import AsyncClient
-    from raftfs.interfaces.csi.kubernetes import Kubernetes
-    from raftfs.interfaces.csi.node.plugin import NodePlugin
-    from raftfs.interfaces.csi.node.volume_limits import NodeLimits, VolumeLimits
-    from raftfs_cli.process.serving import serve, set_up_logging
-
     with parsing_option("--unsaved-expiry"):
         expiry_s = amounts.parse_duration(unsaved_expiry)
     volume_limits = VolumeLimits(memory, temp_size, unsaved_size, unsaved_total_size)
@@ -135,11 +131,6 @@ def mounter(state_dir: StateDirectory, log_format: LogFormat = "plain") -> None:
 
     The mounts end with it, and the pods that use them are then evicted.
     """
-    from raftfs.client import AsyncClient
-    from raftfs.interfaces.csi.node.mounter import Mounter
-    from raftfs.interfaces.mount.kernel.device import find_fusermount
-    from raftfs_cli.process.serving import serve, set_up_logging
-
     find_fusermount()
     set_up_logging("INFO", log_format, "mounter")
     command = [sys.executable, "-P", "-m", "raftfs_cli", "mount", "--log-format", log_format]
@@ -154,8 +145,6 @@ def volumes(
     root: Root = ROOT_DEFAULT,
 ) -> None:
     """List the volumes with their claims, including deleted ones that can still be restored."""
-    from raftfs.interfaces.csi.volume_store import VolumeStore
-
     records = connection.run_with_client(lambda client: VolumeStore(client, root).records())
     found = [one for one in records if namespace in (None, one.namespace)]
     rows = [

@@ -1,13 +1,11 @@
 """``raftfs dev``: run a local multi-process cluster for evaluation and scripts."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time
 import tomllib
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -16,9 +14,9 @@ from raftfs.limits import WORKERS_MAX
 from raftfs_cli.commands.servers.node_and_frontend import WORKERS_DEFAULT_HELP
 from raftfs_cli.provisioning.connection_file import save_automatically
 from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.testing import LocalCluster
+lazy from raftfs.testing import LocalCluster
+lazy from raftfs.testing.layout import ClusterLayout, format_dir_option
+lazy from raftfs.testing.ports import PORTS_PER_BLOCK, is_port_free
 
 app = typer.Typer(help="Run a local cluster for development and testing.")
 
@@ -66,9 +64,6 @@ def up(
     Without --detach, the cluster runs until Ctrl-C. If the directory already holds a cluster, it is restarted with its
     data.
     """
-    from raftfs.testing import LocalCluster
-    from raftfs.testing.layout import ClusterLayout
-
     if not ClusterLayout.exists(dir):
         port, s3 = _default_port() if port is None else port, s3 is None or s3
         workers = workers or 0
@@ -89,9 +84,6 @@ def up(
 
 def _default_port() -> int | None:
     """Return the default base port, or None (which selects free ports) if a port in its range is in use."""
-    from raftfs.testing.layout import ClusterLayout
-    from raftfs.testing.ports import PORTS_PER_BLOCK, is_port_free
-
     taken = next((port for port in range(DEFAULT_PORT, DEFAULT_PORT + PORTS_PER_BLOCK) if not is_port_free(port)), None)
     if taken is not None:
         output.say(
@@ -245,8 +237,6 @@ def _read_complete_lines(path: Path, offset: int) -> bytes:
 
 
 def _open_cluster(dir: Path) -> LocalCluster:
-    from raftfs.testing import LocalCluster
-
     return LocalCluster.open(dir)
 
 
@@ -262,7 +252,7 @@ def _parse_signal(name: str) -> signal.Signals:
     word = name.upper()
     try:
         return signal.Signals(int(word)) if word.isdecimal() else signal.Signals[f"SIG{word.removeprefix('SIG')}"]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise typer.BadParameter(f"unknown signal {name!r}", param_hint="--signal") from None
 
 
@@ -328,6 +318,4 @@ def _save_connection(cluster: LocalCluster) -> bool:
 
 
 def _dir_option_suffix(dir: Path) -> str:
-    from raftfs.testing.layout import format_dir_option
-
     return "" if dir == DEFAULT_DIR else f" {format_dir_option(dir)}"

@@ -1,21 +1,19 @@
 """Options and helpers shared by the gateway commands ``s3`` and ``webdav``."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from raftfs.errors import ConfigError
-
-if TYPE_CHECKING:
-    from raftfs.common.http.gateway_server import GatewayServer
-    from raftfs.common.net.tls import Credentials
-    from raftfs_cli.process.workers import ProcessOptions
+lazy from raftfs.common.http.gateway_server import GatewayServer
+lazy from raftfs.common.net.addresses import is_loopback
+lazy from raftfs.common.net.tls import Credentials, frontend_credentials
+lazy from raftfs.config import FrontendTLS
+lazy from raftfs_cli.process.workers import ProcessOptions, serve_in_workers
 
 Listen = Annotated[
     str, typer.Option(metavar="HOST:PORT", help="Address to listen on; :PORT means all IPv4 and IPv6 addresses.")
@@ -36,10 +34,6 @@ def load_tls_credentials(
     listen: str, cert: Path | None, key: Path | None, *, cluster_ca: str | None, insecure: bool
 ) -> Credentials | None:
     """Return the listener's TLS credentials, or None without TLS. Raises BadParameter and ConfigError."""
-    from raftfs.common.net.addresses import is_loopback
-    from raftfs.common.net.tls import frontend_credentials
-    from raftfs.config import FrontendTLS
-
     if cert is not None and key is not None:
         return frontend_credentials(FrontendTLS(cert=cert, key=key), Path(cluster_ca) if cluster_ca else None)
     if cert is not None or key is not None:
@@ -60,7 +54,6 @@ def serve_gateway(
 ) -> None:
     """Run a gateway until a signal arrives. Each worker calls ``create_server``. ``endpoints`` are the cluster's URLs,
     used only in the log."""
-    from raftfs_cli.process.workers import serve_in_workers
 
     async def wait_forever(running: GatewayServer) -> None:
         logging.getLogger(f"raftfs.{running.route}").info(

@@ -1,7 +1,5 @@
 """``raftfs mount``: mount the store with FUSE, in the background by default, or in the foreground."""
 
-from __future__ import annotations
-
 import logging
 import logging.handlers
 import os
@@ -10,6 +8,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
+lazy import asyncio
 
 import typer
 
@@ -23,6 +22,8 @@ from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.unsaved_files import wait_and_describe_unsaved
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.interfaces.mount.kernel.device import unmount_unless_busy
 
 _MOUNT_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
 _CONNECTION_OPTIONS: Final = frozenset({"ca", "cert", "key", "token", "jwt"})
@@ -149,8 +150,6 @@ def mount(
 def umount(directory: Annotated[Path, typer.Argument(metavar="DIR", help="The mount point.")]) -> None:
     """Unmount a FUSE mount, and wait until its files are saved. Exits with code 1 if a file was not saved."""
     _require_linux()
-    from raftfs.interfaces.mount.kernel.device import unmount_unless_busy
-
     unmount_unless_busy(directory)
     unsaved = wait_and_describe_unsaved(directory)
     output.result({"unmounted": str(directory), "unsaved": unsaved}, *unsaved)
@@ -190,9 +189,6 @@ def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, argumen
     """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
     if not revisions.is_snapshot_name(revision, at):
         return {"revision": None if revision is None else int(revision), "at": at}
-    import asyncio
-
-    from raftfs.client import AsyncClient
 
     async def look_up() -> int | None:
         async with AsyncClient(**arguments) as client:

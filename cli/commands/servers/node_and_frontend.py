@@ -1,7 +1,5 @@
 """``raftfs node`` and ``raftfs frontend``: run a server in the foreground, or check its configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -14,6 +12,9 @@ from raftfs.errors import ConfigError
 from raftfs.limits import WORKERS_MAX
 from raftfs_cli.process import launch
 from raftfs_cli.terminal import output
+lazy from raftfs.config import FrontendConfig, NodeConfig
+lazy from raftfs.server.frontend.app import load_certificates
+lazy from raftfs.server.offline.check import check_files
 
 node_app = typer.Typer(help="Run a node of a cluster, or check its configuration.")
 frontend_app = typer.Typer(help="Run a frontend, a proxy that routes requests to the current leader.")
@@ -109,14 +110,10 @@ def check_node(
     them. Without --files, the files that the configuration refers to do not have to exist yet.
     """
 
-    from raftfs.config import NodeConfig
-
     values = NodeConfig.load(config, id=node_id)
     _fail_on_warnings(config, config_warnings.find_node_warnings(values))
     notes: list[str] = []
     if files:
-        from raftfs.server.offline.check import check_files
-
         notes = check_files(values)
     shown = {
         "kind": "node",
@@ -143,13 +140,9 @@ def check_frontend(
 
     Without --files, the files that the configuration refers to do not have to exist yet.
     """
-    from raftfs.config import FrontendConfig
-
     values = FrontendConfig.load(config)
     _fail_on_warnings(config, config_warnings.find_frontend_warnings(values))
     if files:
-        from raftfs.server.frontend.app import load_certificates
-
         load_certificates(values)
     shown = {"kind": "frontend", "listen": values.listen, "insecure": values.insecure, "nodes": values.nodes}
     _report_config_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)

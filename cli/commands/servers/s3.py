@@ -1,11 +1,9 @@
 """``raftfs s3 run``: run an S3 gateway in the foreground."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,11 +20,11 @@ from raftfs_cli.commands.servers.gateway import (
 )
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
 from raftfs_cli.process.startup import gc_paused
-
-if TYPE_CHECKING:
-    from raftfs.common.outgoing.webhook import Webhook
-    from raftfs.common.protocol.local_reads import ReplicaReader
-    from raftfs.interfaces.s3.notify.events import RecordFormat
+lazy from raftfs.common.outgoing.webhook import Webhook
+lazy from raftfs.common.protocol.local_reads import ReplicaReader
+lazy from raftfs.interfaces.s3.notify.events import RecordFormat
+lazy from raftfs.models.buckets import RECEIVER_NAME_PATTERN
+lazy from raftfs.server.local_replica import LocalReplica
 
 LISTEN_DEFAULT = "127.0.0.1:7410"
 _DAY_S = 86_400
@@ -140,15 +138,11 @@ def run(
 
 def _local_replica(data_dir: Path) -> ReplicaReader:
     """Only a gateway with local reads imports the server. The result opens nothing yet, so workers can inherit it."""
-    from raftfs.server.local_replica import LocalReplica
-
     return LocalReplica(data_dir)
 
 
 def _parse_webhooks(pairs: list[str], secret: Path | None, token_pairs: list[str]) -> dict[str, Webhook]:
     """Return the ``--notify`` webhooks by name. Raises BadParameter and ConfigError."""
-    from raftfs.common.outgoing.webhook import Webhook
-
     urls = _parse_pairs("--notify", "URL", pairs)
     tokens = {name: Path(file) for name, file in _parse_pairs("--notify-token", "FILE", token_pairs, urls).items()}
     if secret is not None and not urls:
@@ -172,8 +166,6 @@ def _parse_record_formats(pairs: list[str], webhooks: Collection[str]) -> dict[s
 
 def _parse_pairs(option: str, metavar: str, pairs: list[str], names: Collection[str] | None = None) -> dict[str, str]:
     """Return the values of a repeated option by webhook name, which must be one of ``names`` if those are given."""
-    from raftfs.models.buckets import RECEIVER_NAME_PATTERN
-
     found = dict[str, str]()
     for name, is_pair, value in (pair.partition("=") for pair in pairs):
         if not is_pair or RECEIVER_NAME_PATTERN.fullmatch(name) is None:

@@ -1,7 +1,5 @@
 """``raftfs serve``: run a complete store, set up from the environment, in the foreground."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +10,7 @@ from raftfs.errors import ConfigError
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
 from raftfs_cli.process.resources import choose_worker_count
 from raftfs_cli.process.startup import gc_paused
+lazy from raftfs.common.net.addresses import is_loopback
 
 
 def serve(
@@ -90,15 +89,11 @@ def serve(
 
 def _loopback_url(address: str, has_tls: bool) -> str | None:
     """Clients may reach any other address through a proxy or a mapped port."""
-    from raftfs.common.net.addresses import is_loopback
-
     scheme = "https" if has_tls else "http"
     return f"{scheme}://{address}" if is_loopback(address) else None
 
 
 def _check_address(option: str, address: str, may_be_exposed: bool) -> None:
-    from raftfs.common.net.addresses import is_loopback
-
     try:
         is_exposed = not is_loopback(address)
     except ValueError as error:

@@ -1,18 +1,19 @@
 """``raftfs mount status`` and ``raftfs mount save``: list and save the files that mounts could not save."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import typer
 
 from raftfs.common.disk import remote_spellings
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord
+lazy from raftfs.interfaces.mount.content.unsaved_files import (
+    UnsavedFileRecord,
+    default_unsaved_directory,
+    list_unsaved,
+)
+lazy from raftfs.interfaces.mount.content.unsaved_recovery import save_copies
 
 _ALL_SAVED: Final = "all files are saved"
 
@@ -26,8 +27,6 @@ def show_status(directories: list[str]) -> None:
 
 
 def save(directories: list[str], *, keep_both: bool) -> None:
-    from raftfs.interfaces.mount.content.unsaved_recovery import save_copies
-
     records = _select(directories)
     outcomes = []
     if records:
@@ -42,8 +41,6 @@ def save(directories: list[str], *, keep_both: bool) -> None:
 
 def _select(directories: list[str]) -> list[UnsavedFileRecord]:
     """Return the unsaved files of these mount points or copies, or of all of this user's mounts."""
-    from raftfs.interfaces.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
-
     names = {str(remote_spellings.require_local(word).absolute()) for word in directories}
     names |= {os.path.normpath(name) for name in names}
     records = list(list_unsaved(default_unsaved_directory()))

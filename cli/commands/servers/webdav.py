@@ -1,7 +1,5 @@
 """``raftfs webdav run``: serve the store as a network drive in the foreground."""
 
-from __future__ import annotations
-
 import typer
 
 from raftfs_cli.arguments import connection

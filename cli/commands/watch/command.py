@@ -1,12 +1,11 @@
 """``raftfs watch``: show changes as they happen, run a command for each, or post them to a URL."""
 
-from __future__ import annotations
-
 import time
 from contextlib import AsyncExitStack, aclosing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
+lazy from collections.abc import Awaitable, Callable, Iterator
 
 import typer
 
@@ -19,14 +18,13 @@ from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    from raftfs.client import AsyncClient
-    from raftfs.common.outgoing.webhook import Webhook
-    from raftfs.models import Bookmark, Change, WatchEvent
-    from raftfs_cli.commands.watch.position import WatchPosition
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.synchronization.remote_sync import fetch_cluster_id
+lazy from raftfs.common.outgoing.webhook import Webhook
+lazy from raftfs.models import Bookmark, Change, WatchEvent
+lazy from raftfs_cli.commands.watch.exec_runner import SettledFileFinder, WatchCommandRunner
+lazy from raftfs_cli.commands.watch.position import WatchPosition
+lazy from raftfs_cli.commands.watch.retry_queue import RetryQueue
 
 _SAVE_INTERVAL_S: Final = 60.0  # how often the position is saved while there are no events
 
@@ -110,12 +108,6 @@ async def _run_exec_or_webhook(
     retry: bool,
 ) -> None:
     """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
-    from raftfs.client.synchronization.remote_sync import fetch_cluster_id
-    from raftfs.common.outgoing.webhook import Webhook
-    from raftfs_cli.commands.watch.exec_runner import SettledFileFinder, WatchCommandRunner
-    from raftfs_cli.commands.watch.position import WatchPosition
-    from raftfs_cli.commands.watch.retry_queue import RetryQueue
-
     async with AsyncExitStack() as stack:
         hook = None if secret is None else await stack.enter_async_context(Webhook(action, secret))
         cluster = await fetch_cluster_id(client)
@@ -164,8 +156,6 @@ async def _consume_events(
 ) -> None:
     """Call ``handle`` for each event after ``start``, and save the position. ``on_tick`` is called before each event,
     and every few seconds while there are none."""
-    from raftfs.models import Bookmark
-
     seen, saved_s = 0, time.monotonic()
     async with aclosing(client._watch_with_bookmarks(path, start)) as steps:
         async for reached, events in steps:

@@ -1,24 +1,19 @@
 """``raftfs watch --exec``: runs a shell command for each change, and retries failed runs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.errors import NotADirectory, NotFound
 from raftfs_cli import selection
 from raftfs_cli.commands.watch.retry_queue import ExecJob, FailedJob, RetryQueue
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.models import Change, WatchEvent
-    from raftfs_cli.commands.watch.position import WatchPosition
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.models import Change, WatchEvent
+lazy from raftfs_cli.commands.watch.position import WatchPosition
 
 
 class SettledFileFinder:

@@ -1,9 +1,6 @@
 """The position from which ``raftfs watch --exec`` or ``--post`` resumes after a restart."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -11,9 +8,7 @@ from raftfs.common.disk import fsync
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import describe_decode_error
 from raftfs.errors import ConfigError
-
-if TYPE_CHECKING:
-    from raftfs.models import Bookmark, WatchEvent
+lazy from raftfs.models import Bookmark, WatchEvent
 
 
 class _StoredPosition(msgspec.Struct, frozen=True, array_like=True):
@@ -35,8 +30,6 @@ class WatchPosition:
 
     def load(self) -> Bookmark | None:
         """Return the position that an earlier run saved, if any. Raises ConfigError if the file is corrupt."""
-        from raftfs.models import Bookmark
-
         try:
             stored = self._stored = msgspec.json.decode(self._file.read_bytes(), type=_StoredPosition)
         except FileNotFoundError:

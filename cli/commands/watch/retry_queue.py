@@ -1,7 +1,5 @@
 """The persistent queue of changes for which the ``raftfs watch --exec`` command failed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """``fs.auth``: single sign-on, sessions, and the keys that a caller creates for itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Any
@@ -10,7 +8,7 @@ from pydantic import BaseModel
 
 from raftfs import limits
 from raftfs.client.api.admin.tokens import SIGN_IN_UPGRADE_ADVICE, parse_grants
-from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import named_target
 from raftfs.client.http.request import Request, json_request
 from raftfs.common.net.addresses import in_the_clear
@@ -41,7 +39,7 @@ from raftfs.models.temporary_keys import TemporaryKey, TemporaryKeyRequest
 from raftfs.models.validation import build_model
 
 
-class Auth(Namespace[C]):
+class Auth[C](Namespace[C]):
     """The client's own identity: signing in and out, and personal and temporary keys."""
 
     _upgrade_advice = SIGN_IN_UPGRADE_ADVICE

@@ -1,18 +1,18 @@
 """The base class of the ``AsyncClient`` mixins, which owns the transport."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import cached_property, partial
 from typing import ClassVar, Self
+
+from pydantic import BaseModel
 
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.channel import Channel, Profile
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import Model, read_response, read_response_as_model
+from raftfs.client.http.responses import read_response, read_response_as_model
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
@@ -57,7 +57,7 @@ class BaseClientMixin(Configured):
         """Return the holds for a reader that sends several requests at one revision."""
         return ReadHolds(self._transport)
 
-    async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
+    async def _fetch_json[Model: BaseModel](self, request: Request, model: type[Model]) -> Model:
         await wait_for_callbacks()
         return await self._transport.send(request, partial(read_response_as_model, model))
 

@@ -1,7 +1,5 @@
 """``fs.buckets`` and ``fs.admin.history_policies``."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -9,7 +7,7 @@ from typing import TypedDict, Unpack
 
 from raftfs import models
 from raftfs.client.api import legacy
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
@@ -25,20 +23,25 @@ _UPGRADE_ADVICE = (
     "managing buckets and history policies requires a newer release of raftfs on all members and frontends"
 )
 
+# A TypedDict evaluates its annotations at once, which would import the models. An alias is evaluated on first use.
+type AnyCorsRule = models.buckets.CorsRule | stored.CorsRule
+type AnyNotificationRule = models.buckets.NotificationRule | stored.NotificationRule
+type AnyPublicAccessBlock = models.buckets.PublicAccessBlock | stored.PublicAccessBlock
+
 
 class BucketChanges(TypedDict, total=False):
     """The settings of a bucket as keyword arguments. None removes a setting."""
 
     versioning: VersioningStatus | None
-    cors: Sequence[models.buckets.CorsRule | stored.CorsRule] | None
+    cors: Sequence[AnyCorsRule] | None
     tags: Mapping[str, str] | None
-    notifications: Sequence[models.buckets.NotificationRule | stored.NotificationRule] | None
+    notifications: Sequence[AnyNotificationRule] | None
     ownership: ObjectOwnership | None
-    public_access_block: models.buckets.PublicAccessBlock | stored.PublicAccessBlock | None
+    public_access_block: AnyPublicAccessBlock | None
     expendable_history: bool | None
 
 
-class Buckets(Namespace[C]):
+class Buckets[C](Namespace[C]):
     """The top-level directories as S3 buckets, with their settings."""
 
     _upgrade_advice = _UPGRADE_ADVICE
@@ -137,7 +140,7 @@ class Buckets(Namespace[C]):
             await legacy.require_format_below(self._client, Since.POLICIES, "bucket policies", None)
 
 
-class HistoryPolicies(Namespace[C]):
+class HistoryPolicies[C](Namespace[C]):
     """History policies, which set how long a directory keeps old versions."""
 
     _upgrade_advice = _UPGRADE_ADVICE

@@ -1,15 +1,12 @@
 """Helpers for a file's chunk list, which the store reports as pairs of digest and length."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import accumulate
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from blake3 import blake3
 
-if TYPE_CHECKING:
-    from raftfs.client.http.body import SeekableBody
+lazy from raftfs.client.http.body import SeekableBody
 
 
 class ChunkWithOffset(NamedTuple):

@@ -1,7 +1,5 @@
 """``AsyncClient.compose``, which builds a file from parts of other files without uploading their data again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias, cast

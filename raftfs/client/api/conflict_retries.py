@@ -1,7 +1,5 @@
 """How long and how often a call tries again after another client has changed what it depends on."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Sends renames and copies whose target ends with a slash; see ``raftfs.models.directory_targets``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 

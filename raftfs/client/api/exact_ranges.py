@@ -1,7 +1,5 @@
 """Reads the ranges from which a copy of a file is assembled."""
 
-from __future__ import annotations
-
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import RangeNotSatisfiable

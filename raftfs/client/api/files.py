@@ -1,7 +1,5 @@
 """The ``AsyncClient`` methods that read, write, move and open files."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Literal, Unpack, overload
@@ -66,6 +64,7 @@ from raftfs.errors import (
 )
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
+lazy from raftfs.client.api.conflict_retries import ConflictRetries
 
 _UPDATE_STALL_FRACTION: Final = 1 / 3  # of ``deadline_s``: how long an update waits for others that make no progress
 _PUBLIC_HINT: Final = "update keeps a file public; if that is not permitted, first call shares.set_public(path, False)"
@@ -272,8 +271,6 @@ class FileOperationsMixin(ListingMixin):
             raise wrong_type("change", "a function", change)
         paths.reject_trailing_slash(path)
         normal = paths.normalize(path)
-        from raftfs.client.api.conflict_retries import ConflictRetries  # kept out of a client's start-up
-
         retries = ConflictRetries(self.options, timeout)
         with self._update_queues.turn_at(normal) as turn:
             read_timeout = await retries.wait_for_turn(turn, normal)

@@ -1,7 +1,5 @@
 """``fs.history``: old versions of files, positions in the history, and undoing an author's changes."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping
 from datetime import datetime
@@ -12,7 +10,7 @@ from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_page_request
-from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
@@ -34,7 +32,7 @@ from raftfs.models.validation import build_model
 _OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
 
 
-class History(Namespace[C]):
+class History[C](Namespace[C]):
     """Old versions of files, and positions in the history of the store."""
 
     @call(was="history")

@@ -1,7 +1,5 @@
 """A client's place in the queue of a lease. See ``server.service.files.lease_queues`` for the leader's side."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The ``AsyncClient`` methods for leases, and the context manager that acquires, renews and releases a lease."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import mmap
@@ -16,7 +14,7 @@ from raftfs import limits, models
 from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.lease_waiter import LeaseWaiter
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.signatures import listing_arguments
@@ -25,6 +23,7 @@ from raftfs.compatibility.earlier_methods import is_overridden
 from raftfs.compatibility.earlier_names import EarlierAsyncNames
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models.validation import build_model
+lazy from raftfs.common import name_hints
 
 _RENEWALS_PER_TTL = 4
 _RETRIES_PER_TTL = 8  # while no renewal is confirmed
@@ -70,8 +69,6 @@ class HeldLease:
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            from raftfs.common import name_hints  # kept out of a client's start-up
-
             return name_hints.reject_or_delegate(HeldLease, self, name, name_hints.LEASE)
 
     def __repr__(self) -> str:
@@ -148,7 +145,7 @@ class LeaseMixin(BaseClientMixin):
         return AsyncLease(self, name, ttl_s, holder, timeout)
 
 
-class Leases(Namespace[C]):
+class Leases[C](Namespace[C]):
     """Single requests for leases. ``lease`` combines them, and renews the lease in the background."""
 
     @call(was="lease_acquire")

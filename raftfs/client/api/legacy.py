@@ -4,12 +4,10 @@ Each entry names the releases that need it. To drop them, delete the entry, and 
 ``raftfs.client.legacy`` has the fallbacks that are built from the client's own methods.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
@@ -29,8 +27,6 @@ from raftfs.errors import (
     UploadNotFound,
 )
 from raftfs.models import Entry
-
-T = TypeVar("T")
 
 # The errors after which a caller continues without a feature, and the releases that lack it. Newer nodes may raise
 # them too, until they switch from that release's data format. InvalidRequest may also have another cause, so the
@@ -65,7 +61,7 @@ async def require_format_below(client: BaseClientMixin, format: int, feature: st
         raise UpgradeUnfinished(f"the frontend is too old to report {feature}: upgrade it") from None
 
 
-async def send_page_request(send: Callable[[Request], Awaitable[T]], request: Request, *, skip_pruned: bool) -> T:
+async def send_page_request[T](send: Callable[[Request], Awaitable[T]], request: Request, *, skip_pruned: bool) -> T:
     """Releases up to 0.2.0 reject the parameter ``skip_pruned``, so only a page that needs it has it."""
     try:
         return await send(request)
@@ -78,7 +74,7 @@ async def send_page_request(send: Callable[[Request], Awaitable[T]], request: Re
             raise error from None
 
 
-async def get_with_history_bytes(get_page: Callable[..., Awaitable[T]]) -> T:
+async def get_with_history_bytes[T](get_page: Callable[..., Awaitable[T]]) -> T:
     """Releases up to 0.4.1 reject the parameter ``history_bytes``, so the sizes stay unknown."""
     try:
         return await get_page(history_bytes="true")
@@ -113,7 +109,7 @@ async def bookmark_at(
     return found
 
 
-async def send_compositions(
+async def send_compositions[T](
     client: BaseClientMixin,
     compositions: Sequence[models.transactions.ComposeRequest],
     send: Callable[[], Awaitable[T]],

@@ -1,14 +1,12 @@
 """The ``AsyncClient`` methods that look up and list files and directories."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
@@ -38,11 +36,8 @@ from raftfs.errors import (
     Unauthorized,
 )
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreePage
-
-T = TypeVar("T")
+lazy from raftfs.client import export_pages
+lazy from raftfs.client.export_pages import TreePage
 
 _WILDCARD: Final = re.compile(r"[*?[]")
 _LOOKUP_STATUSES: Final = frozenset({HTTPStatus.OK, HTTPStatus.NOT_FOUND})
@@ -98,7 +93,7 @@ class ListingMixin(BaseClientMixin):
                 headers={WANTS_AUTHORS: "true"} if author else None,
             )
 
-    async def _send_head(
+    async def _send_head[T](
         self,
         path: str,
         consume: Callable[[NodeResponse], Awaitable[T]],
@@ -146,7 +141,7 @@ class ListingMixin(BaseClientMixin):
     async def _stat_or_none(self, path: StorePath, **options: Any) -> Entry | None:
         try:
             return await self.stat(path, **options)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return None
 
     async def _look_up_target(self, path: str, timeout: float | None) -> tuple[Entry | None, bool]:
@@ -167,7 +162,7 @@ class ListingMixin(BaseClientMixin):
             try:
                 async with enforce_call_timeout(timeout):
                     return await self._transport.send(request, consume)
-            except (NotFound, NotADirectory):
+            except NotFound, NotADirectory:
                 return None, False
             except IsADirectory:  # from an older server
                 pass
@@ -176,7 +171,7 @@ class ListingMixin(BaseClientMixin):
     async def _stat_if_permitted(self, path: StorePath, **options: Any) -> Entry | None:
         try:
             return await self._stat_or_none(path, **options)
-        except (Forbidden, Unauthorized):  # a client may be permitted to write a path, but not to read it
+        except Forbidden, Unauthorized:  # a client may be permitted to write a path, but not to read it
             return None
 
     async def _mode_metadata(self, path: str, mode: int, is_new: bool, timeout: float | None = None) -> dict[str, str]:
@@ -185,7 +180,7 @@ class ListingMixin(BaseClientMixin):
         if mode and modes.is_restricted(mode) and not is_new:
             try:
                 replaced = await self._stat_or_none(path, timeout=timeout)
-            except (Forbidden, Unauthorized):  # the file that it replaces may be private
+            except Forbidden, Unauthorized:  # the file that it replaces may be private
                 mode &= ~0o077
         return modes.metadata_for_upload(mode, None if replaced is None else replaced.metadata)
 
@@ -324,7 +319,7 @@ class ListingMixin(BaseClientMixin):
                 if page.pruned:  # only matches are reported
                     raise Pruned(f"{page.pruned[0].path} at revision {page.revision} was pruned from the history")
                 yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return
 
     @flatten_batches
@@ -395,11 +390,10 @@ class ListingMixin(BaseClientMixin):
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         consistency: Consistency = "linearizable",
         skip_pruned: bool = False,
-    ) -> AsyncGenerator[TreePage, None]:
+    ) -> AsyncGenerator[TreePage]:
         """Iterate over all pages of ``export_page``, prefetching the next page while your program processes the current
         one. Close the iterator (``contextlib.aclosing``) if you might stop early. ``skip_pruned`` is the same as for
         ``list_page``."""
-        from raftfs.client import export_pages  # slow to import, and rarely needed
 
         async def send(request: Request) -> tuple[bytes, str]:
             return await self._transport.send(request, _read_body_and_url)
@@ -411,7 +405,7 @@ class ListingMixin(BaseClientMixin):
             )
             return await send_page_request(send, request, skip_pruned=skip_pruned)
 
-        async def pages() -> AsyncGenerator[builtins.list[TreePage], None]:
+        async def pages() -> AsyncGenerator[builtins.list[TreePage]]:
             body, url = await fetch_page(None)
             with self._new_holds() as holds:
                 while (cursor := export_pages.decode_next_cursor(body, url)) is not None:

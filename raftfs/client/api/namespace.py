@@ -1,12 +1,10 @@
 """``Namespace`` and ``call``, with which a method such as ``fs.snapshots.create`` is written once for both clients."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
-from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Self, TypeVar, overload
+from typing import Any, ClassVar, Concatenate, Self, overload
 
 from pydantic import BaseModel
 
@@ -14,21 +12,17 @@ from raftfs.client.api import legacy
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.argument_types import blame_argument
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import Model, read_response
+from raftfs.client.http.responses import read_response
 from raftfs.common.redaction import redact_arguments, secret_positions
 from raftfs.compatibility.earlier_methods import NAMESPACE_NAMES, add_method
 from raftfs.compatibility.earlier_names import HIDDEN_NAMES, EarlierAsyncNames, EarlierBlockingNames
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 
-C = TypeVar("C", covariant=True)
-P = ParamSpec("P")
-T = TypeVar("T")
-
 CALLS: dict[str, Call[..., Any]] = {}
 """The methods of the namespaces that have been imported, by their names on the clients."""
 
 
-class Namespace(Generic[C]):
+class Namespace[C]:
     """A group of methods of the client ``C``. They always run on a namespace of the asynchronous client."""
 
     __slots__ = ("__dict__", "_client")
@@ -44,12 +38,14 @@ class Namespace(Generic[C]):
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._client,)
 
-    async def _get(self, target: str, model: type[Model], timeout: float | None, /, **query: object) -> Model:
+    async def _get[Model: BaseModel](
+        self, target: str, model: type[Model], timeout: float | None, /, **query: object
+    ) -> Model:
         """Send a GET. Query parameters that are None are omitted."""
         given = {name: str(value) for name, value in query.items() if value is not None}
         return await self._fetch(Request("GET", target, query=given, timeout_s=timeout), model)
 
-    async def _get_if_supported(
+    async def _get_if_supported[Model: BaseModel](
         self, format: int, feature: str, target: str, model: type[Model], timeout: float | None, /, **query: object
     ) -> Model | None:
         """Like ``_get``, but return None if the cluster is older than the data format that introduced a feature."""
@@ -59,7 +55,7 @@ class Namespace(Generic[C]):
             await legacy.require_format_below(self._client, format, feature, timeout)
             return None
 
-    async def _write(
+    async def _write[Model: BaseModel](
         self, method: str, target: str, body: BaseModel | Mapping[str, Any], model: type[Model], timeout: float | None
     ) -> Model:
         return await self._fetch(json_request(method, target, body, timeout), model)
@@ -68,7 +64,7 @@ class Namespace(Generic[C]):
         with advising_upgrade(self._upgrade_advice):
             await self._client._send_delete(target, timeout, query=query)
 
-    async def _fetch(self, request: Request, model: type[Model]) -> Model:
+    async def _fetch[Model: BaseModel](self, request: Request, model: type[Model]) -> Model:
         with advising_upgrade(self._upgrade_advice):
             return await self._client._fetch_json(request, model)
 
@@ -88,7 +84,7 @@ def advising_upgrade(advice: str | None) -> Iterator[None]:
         raise UpgradeUnfinished(advice, outcome="not_applied") from None
 
 
-class Call(Generic[P, T]):
+class Call[**P, T]:
     """A method of a namespace. It resolves to the client's method ``client_name``, which is blocking or asynchronous
     like that client, and which a subclass may have overridden."""
 
@@ -134,7 +130,9 @@ class Call(Generic[P, T]):
         return method.__call__ if isinstance(method, Namespace) else method  # type: ignore[operator]
 
 
-def call(was: str | None = None) -> Callable[[Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]], Call[P, T]]:
+def call[**P, T](
+    was: str | None = None,
+) -> Callable[[Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]], Call[P, T]]:
     """Declare a method of a namespace. ``was``: the name that it had on the client in a release, if any."""
     return lambda function: Call(function, was)
 

@@ -1,7 +1,5 @@
 """Collects the files that an operation on a tree cannot transfer, so that one does not stop all others."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The transaction is first sent as it is. If such a removal finds nothing, it is r
 is nothing to remove, so the transaction stays atomic even if another client creates the file meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 from raftfs import errors, limits

@@ -1,16 +1,10 @@
 """Explains why a restore lacks versions, if their bucket's history was pruned for space."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.client.api.trash import Trash
 from raftfs.common import paths
 from raftfs.errors import NotADirectory, NotFound, RaftfsError
-
-if TYPE_CHECKING:
-    from raftfs.client.api.store import StoreCalls
-    from raftfs.models import PrunedHistory
+lazy from raftfs.client.api.store import StoreCalls
+lazy from raftfs.models import PrunedHistory
 
 
 async def fetch_pruning_notices(client: StoreCalls, path: str) -> list[PrunedHistory]:
@@ -18,7 +12,7 @@ async def fetch_pruning_notices(client: StoreCalls, path: str) -> list[PrunedHis
     for directory in sorted({path, *paths.ancestors(path), paths.ROOT}, key=len, reverse=True):
         try:
             return (await Trash(client).list(directory, limit=1)).pruned_histories
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             continue
         except RaftfsError:  # the caller reports the missing versions in any case
             break

@@ -1,11 +1,8 @@
 """The reads of one attempt of ``transact``, and the conditions that hold as long as they are up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from raftfs.client.api.history import History
 from raftfs.client.api.store import StoreCalls
@@ -34,8 +31,6 @@ from raftfs.models.transactions import (
     RenameOperation,
     TransactionRequest,
 )
-
-T = TypeVar("T")
 
 
 class ReadSet:
@@ -69,12 +64,12 @@ class ReadSet:
         normal = paths.normalize(path)
         try:
             entry = await self._fetch(tx, normal, self._client.stat)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return False
         self._conditions[normal] = _condition_for(normal, entry)
         return True
 
-    async def _fetch(self, tx: Transaction, path: str, read: Callable[..., Awaitable[T]]) -> T:
+    async def _fetch[T](self, tx: Transaction, path: str, read: Callable[..., Awaitable[T]]) -> T:
         """Call a method of the client at the revision. Record an error that the function may base a decision on."""
         tx._require_open()
         earlier_operations = await self._with_exact_targets(list(tx.operations), path)
@@ -82,7 +77,7 @@ class ReadSet:
             raise _already_changed(path)
         try:
             return await self._read_at_revision(path, read)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             if any(_creates_parent(operation, path) for operation in earlier_operations):
                 raise _already_changed(path) from None
             self._conditions[path] = _condition_for(path, None)
@@ -91,7 +86,7 @@ class ReadSet:
             self._conditions[path] = Precondition(path=path, type="directory")
             raise
 
-    async def _read_at_revision(self, path: str, read: Callable[..., Awaitable[T]]) -> T:
+    async def _read_at_revision[T](self, path: str, read: Callable[..., Awaitable[T]]) -> T:
         """Record it if the revision has become unreadable, so that the function starts again."""
         try:
             return await read(path, revision=await self._pin_revision(), timeout=self._timeout)

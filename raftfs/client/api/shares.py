@@ -1,14 +1,12 @@
 """``fs.shares``: share links, public paths and public versions, which need no token to read."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
 from raftfs.client.api import legacy
-from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import named_target
 from raftfs.common import paths
@@ -24,7 +22,7 @@ from raftfs.models.validation import build_model
 _SHARE_LINK_PREFIX = "/s/"
 
 
-class Shares(Namespace[C]):
+class Shares[C](Namespace[C]):
     """Share links and public files."""
 
     @call(was="share")
@@ -157,7 +155,7 @@ class Shares(Namespace[C]):
     async def _explain_if_permitted(self, path: StorePath, **options: Any) -> PublicAccess | None:
         try:
             return await self._explain(path, **options)
-        except (Forbidden, Unauthorized):
+        except Forbidden, Unauthorized:
             return None
 
     async def _public_pages(self, path: StorePath, glob: str | None, **read: Any) -> AsyncIterator[PublicEntryList]:
@@ -186,7 +184,7 @@ class Shares(Namespace[C]):
     async def _is_public_version(self, path: str, timeout: float | None) -> bool:
         try:
             return (await self._client.stat(path, timeout=timeout)).public
-        except (NotFound, NotADirectory, Forbidden):
+        except NotFound, NotADirectory, Forbidden:
             return False
 
 

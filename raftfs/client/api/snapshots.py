@@ -1,10 +1,8 @@
 """The methods of ``fs.snapshots`` that take one request. ``synchronization.methods`` adds ``restore``."""
 
-from __future__ import annotations
-
 import builtins
 
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.client.time_parsing import Moment
 from raftfs.common.revisions import StoreRevision
@@ -12,7 +10,7 @@ from raftfs.models import SnapshotEntry, SnapshotList, SnapshotRequest
 from raftfs.models.validation import build_model
 
 
-class SnapshotCatalog(Namespace[C]):
+class SnapshotCatalog[C](Namespace[C]):
     """Creates, lists and deletes snapshots."""
 
     @call(was="snapshot_create")

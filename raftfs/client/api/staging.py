@@ -1,7 +1,5 @@
 """Uploads file contents that are too large for a request in advance, so that the request can name them instead."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final, Self

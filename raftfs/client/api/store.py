@@ -1,7 +1,5 @@
 """Combines the ``AsyncClient`` mixins that access only the store, and no local files."""
 
-from __future__ import annotations
-
 from raftfs.client.api.compose import ComposeMixin
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.leases import LeaseMixin

@@ -3,14 +3,12 @@
 An attempt reads at one revision of the store. Its commit has one condition for each path that it has read.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from raftfs import errors
 from raftfs.client.api.conflict_retries import ConflictRetries
@@ -29,8 +27,6 @@ from raftfs.common import name_hints
 from raftfs.common.paths import StorePath
 from raftfs.errors import DeadlineExceeded, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.models import Entry
-
-T = TypeVar("T")
 
 
 class _WithReads(Transaction):
@@ -82,7 +78,7 @@ class AsyncReadingTransaction(_WithReads):
 
 
 class RunOnLoop(Protocol):
-    def __call__(self, work: Coroutine[Any, Any, T], /) -> T: ...
+    def __call__[T](self, work: Coroutine[Any, Any, T], /) -> T: ...
 
 
 class ReadingTransaction(_WithReads):
@@ -116,7 +112,7 @@ class ReadingTransaction(_WithReads):
 
 
 @dataclass
-class Attempt(Generic[T]):
+class Attempt[T]:
     """One run of the function. Its exception is a value here, so that it reaches the caller's thread unchanged."""
 
     tx: Transaction
@@ -144,7 +140,7 @@ def check_function(function: object) -> None:
         raise wrong_type("function", "a function", function)
 
 
-async def run_async_function(
+async def run_async_function[T](
     function: Callable[[AsyncReadingTransaction], Awaitable[T]], reads: ReadSet, streams: StreamCopies
 ) -> Attempt[T]:
     tx = AsyncReadingTransaction(reads, streams)
@@ -155,7 +151,7 @@ async def run_async_function(
     return attempt
 
 
-def run_blocking_function(
+def run_blocking_function[T](
     function: Callable[[ReadingTransaction], T], run_on_loop: RunOnLoop, reads: ReadSet, streams: StreamCopies
 ) -> Attempt[T]:
     tx = ReadingTransaction(reads, streams, run_on_loop)

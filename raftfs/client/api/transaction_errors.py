@@ -1,7 +1,5 @@
 """Gives the error of a transaction the class, ``filename`` and hint that the same call on the client would have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, Protocol

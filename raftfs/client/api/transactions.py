@@ -1,7 +1,5 @@
 """Transactions: operations that are collected on the client and then committed atomically."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
@@ -39,6 +37,10 @@ from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import DeadlineExceeded
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.validation import build_model
+lazy from raftfs.client import async_files
+lazy from raftfs.client.api.transaction_errors import like_single_calls
+lazy from raftfs.client.http.async_copies import AsyncCopy
+lazy from raftfs.common import name_hints
 
 _UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
 
@@ -82,8 +84,6 @@ class Transaction:
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            from raftfs.common import name_hints  # kept out of a client's start-up
-
             return name_hints.reject_or_delegate(Transaction, self, name, name_hints.TRANSACTION)
 
     def _end(self) -> None:
@@ -237,9 +237,6 @@ class Transaction:
 
     def _defer_async_copy(self, data: object, spool: Spool) -> SeekableBody | None:
         """Return a body that must be awaited if ``data`` is asynchronous, and otherwise None."""
-        from raftfs.client import async_files  # kept out of a client's start-up
-        from raftfs.client.http.async_copies import AsyncCopy
-
         if isinstance(data, Iterable) or hasattr(data, "read"):  # if it supports both kinds of loops, copy it at once
             blocks = async_files.iter_async_file(data)
         else:
@@ -504,8 +501,6 @@ class TransactionMixin(ListingMixin):
 
     async def _commit_block(self, tx: Transaction, lease: HeldLease | None, timeout: float | None) -> None:
         """Unlike ``commit``, whose errors the gateways translate for their protocols, raise those of single calls."""
-        from raftfs.client.api.transaction_errors import like_single_calls  # kept out of a client's start-up
-
         with like_single_calls(tx):
             await self.commit(tx, lease=lease, timeout=timeout)
 

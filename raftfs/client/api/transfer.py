@@ -4,8 +4,6 @@ A tree is downloaded at one revision. Small files are batched. A file that is la
 is transferred individually, which also raises any error specific to that file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -14,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Container, Itera
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import IO, Final, TypeAlias
 
 from raftfs import limits
 from raftfs.client.argument_types import wrong_type
@@ -38,12 +36,10 @@ from raftfs.errors import (
     RaftfsError,
     Unavailable,
 )
+lazy from raftfs.client import async_files
+lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.local.filters import ExcludeRules
 
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
-    from raftfs.client.local.filters import ExcludeRules
-
-T = TypeVar("T")
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
@@ -262,8 +258,6 @@ async def save_download_to_file(
 
 
 async def save_download_to_async_file(download: Download, file: object, on_progress: Callable[[int], None]) -> None:
-    from raftfs.client import async_files  # kept out of a client's start-up
-
     download.waive_permit()  # the file may be a slow peer's connection, which must not hold up other downloads
     done = 0
     async with aclosing(download.chunks()) as chunks:
@@ -289,7 +283,7 @@ async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[byte
         yield group
 
 
-async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
+async def for_each[T](items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
     """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
     if not hasattr(concurrency, "__float__"):
         raise wrong_type("concurrency", "int", concurrency)

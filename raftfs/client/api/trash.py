@@ -1,7 +1,5 @@
 """``fs.trash``: deleted files and directories."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence
@@ -12,7 +10,7 @@ from raftfs import limits
 from raftfs.client.api import legacy
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import History
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.time_parsing import Moment
@@ -26,7 +24,7 @@ from raftfs.models.validation import build_model
 _REQUESTS_AT_ONCE: Final = 16
 
 
-class Trash(Namespace[C]):
+class Trash[C](Namespace[C]):
     """Deleted files and directories that the history still retains."""
 
     _client: FileOperationsMixin
@@ -111,7 +109,7 @@ class Trash(Namespace[C]):
         """Return the path for a ``target`` that ends with a slash, which nodes up to release 0.6.0 would ignore."""
         try:
             is_directory = await self._find_deleted_directory(request, timeout) is not None
-        except (NotFound, NotADirectory, Pruned):  # only a file has versions that outlast its history
+        except NotFound, NotADirectory, Pruned:  # only a file has versions that outlast its history
             is_directory = False
         except RaftfsError as error:
             error.outcome = "not_applied"

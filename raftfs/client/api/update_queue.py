@@ -3,8 +3,6 @@
 A turn only avoids conflicts. The conditional write alone makes an update atomic, so skipping the queue is safe.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import time
@@ -13,9 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar, cast
-
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any, Final, cast
 
 _is_inside_change: Final = ContextVar("raftfs_is_inside_change", default=False)
 
@@ -30,7 +26,7 @@ def inside_change() -> Iterator[None]:
         _is_inside_change.reset(token)
 
 
-def allowing_nested_updates(update: F) -> F:
+def allowing_nested_updates[F: Callable[..., Any]](update: F) -> F:
     """Wrap the blocking ``update``, whose ``change`` runs in the caller's context, not in that of the task."""
 
     @functools.wraps(update)

@@ -3,9 +3,7 @@
 The file's own revision cannot serve for that. A rename does not change it, so the path may have held another file then.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
@@ -13,9 +11,7 @@ from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.revisions import StoreRevision
 from raftfs.models import Consistency, Entry
-
-if TYPE_CHECKING:
-    from raftfs.client.api.base import BaseClientMixin
+lazy from raftfs.client.api.base import BaseClientMixin
 
 
 class LocatedEntry(NamedTuple):

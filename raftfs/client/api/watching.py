@@ -1,7 +1,5 @@
 """``AsyncClient.watch``: a stream of changes that resumes after a lost connection."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Callable, Iterator
@@ -29,7 +27,7 @@ from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 _Connect: TypeAlias = """Callable[
-    [StoreRevision | models.Bookmark | None], AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]
+    [StoreRevision | models.Bookmark | None], AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]]]
 ]"""
 
 
@@ -107,7 +105,7 @@ def poll_timeouts(timeout_s: float | None) -> Iterator[float | None]:
 
 async def _batches_of_events(
     connect: _Connect, since: StoreRevision | models.Bookmark | None, abandoned: asyncio.Event
-) -> AsyncGenerator[list[models.WatchEvent], None]:
+) -> AsyncGenerator[list[models.WatchEvent]]:
     """Yield the events of each step; the first batch shows that the watch has started. An abandoned watch disconnects
     at its next event or heartbeat, because the traceback of a cancelled task can keep it alive for long."""
     while True:
@@ -160,7 +158,7 @@ class WatchMixin(ListingMixin):
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: StoreRevision | models.Bookmark | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]]]:
         """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
 
         If nothing changes below ``path``, the server still sends a bookmark without events every few seconds and, with
@@ -176,7 +174,7 @@ class WatchMixin(ListingMixin):
 
     async def _watch_with_revisions(
         self, path: StorePath, since: StoreRevision | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[StoreRevision, list[models.WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[StoreRevision, list[models.WatchEvent]]]:
         """Like ``_watch_with_bookmarks``, but yield revisions, for callers that do not save their position."""
         async with aclosing(self._watch_with_bookmarks(path, since, progress=progress)) as steps:
             async for position, events in steps:
@@ -184,7 +182,7 @@ class WatchMixin(ListingMixin):
 
     async def _watch_until_disconnect(
         self, path: StorePath, since: StoreRevision | models.Bookmark | None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[models.Bookmark, list[models.WatchEvent]]]:
         flags = encoding.flag_query_params(progress=progress)
         query = {"prefix": paths.normalize(path), **flags, **since_query_params(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
@@ -211,7 +209,7 @@ async def _pass_response_through(response: NodeResponse) -> NodeResponse:
     return response
 
 
-async def _read_sse_blocks(response: NodeResponse) -> AsyncGenerator[list[dict[str, str]], None]:
+async def _read_sse_blocks(response: NodeResponse) -> AsyncGenerator[list[dict[str, str]]]:
     """Parse server-sent events, and yield the fields of all blocks that arrive together. Raises TimeoutError if the
     server, which should report its revision periodically, is silent for ``WATCH_SILENCE_S_MAX``."""
     incomplete = bytearray()

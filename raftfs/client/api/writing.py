@@ -1,7 +1,5 @@
 """Sends the requests of ``write`` and ``append``. Large contents go through an upload, which any server can finish."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from functools import partial

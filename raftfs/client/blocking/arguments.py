@@ -5,8 +5,6 @@ Files and iterables of bytes are not evaluated in advance. They get a relay, thr
 writes them block by block.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

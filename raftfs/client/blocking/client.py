@@ -1,7 +1,5 @@
 """``Client`` and ``connect``: blocking wrappers that run the methods of ``AsyncClient`` on a background thread."""
 
-from __future__ import annotations
-
 import inspect
 import io
 import weakref
@@ -13,10 +11,8 @@ from typing import (
     Any,
     Concatenate,
     Literal,
-    ParamSpec,
     Self,
     TypeAlias,
-    TypeVar,
     Unpack,
     cast,
     get_args,
@@ -57,15 +53,13 @@ from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Entry
 from raftfs.models.base import _Page
+lazy from raftfs.common import name_hints
 
-P = ParamSpec("P")
-T = TypeVar("T")
-C = TypeVar("C", bound=Callable[..., Any])
 ReadWriteMode: TypeAlias = Literal["w+b", "wb+", "x+b", "xb+"]
 ReadWriteTextMode: TypeAlias = Literal["w+", "x+"]
 
 
-def blocking_method(
+def blocking_method[**P, T](
     call: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Client, P], T]:
     """Wrap a coroutine method of ``AsyncClient`` as a blocking method with the same signature and docstring."""
@@ -88,12 +82,12 @@ def blocking_method(
     # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     copy_signature(run, call)
-    secrets = secret_positions(run)
+    secrets = secret_positions(call)
     preparer = ArgumentPreparer(inspect.signature(run))
     return run
 
 
-def iterator_method(
+def iterator_method[**P, T](
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]], *, is_eager: bool = False
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
     """Wrap an ``AsyncClient`` iterator method as a blocking one. ``is_eager``: fetch the first batch during the call,
@@ -112,7 +106,7 @@ def iterator_method(
     return run
 
 
-def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
+def with_docstring_of[C: Callable[..., Any]](original: Callable[..., Any]) -> Callable[[C], C]:
     def decorate(call: C) -> C:
         call.__doc__ = original.__doc__
         return call
@@ -137,8 +131,6 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            from raftfs.common import name_hints  # kept out of a client's start-up
-
             return name_hints.reject_or_delegate(Client, self, name, name_hints.CLIENT)
 
     def close(self) -> None:
@@ -189,7 +181,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
             raise
         return runtime
 
-    def _run_on_loop(
+    def _run_on_loop[T](
         self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]], relay: CallbackRelay | None = None
     ) -> T:
         runtime = self._get_runtime()
@@ -380,7 +372,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     @listing_arguments
     @with_docstring_of(AsyncClient.transact)
-    def transact(
+    def transact[T](
         self,
         function: Callable[[api.transact.ReadingTransaction], T],
         *,
@@ -407,7 +399,7 @@ def _reset_after_fork() -> None:
 after_fork(_reset_after_fork)
 
 
-def _with_signature_of(factory: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
+def _with_signature_of[**P, T](factory: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
     """Give the decorated function the parameters of the class ``factory``, and that class as its return type."""
 
     def decorate(call: Callable[..., T]) -> Callable[P, T]:

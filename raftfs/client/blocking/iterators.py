@@ -1,21 +1,18 @@
 """The blocking side of ``client.iterators``. For speed, only fetching a batch switches threads."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Self, TypeAlias, TypeVar
+from typing import Any, Self, TypeAlias
 
 from raftfs import models
 from raftfs.client.api.watching import AsyncWatch, poll_timeouts
 from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.iterators import BatchIterator
 
-T = TypeVar("T")
 RunOnLoop: TypeAlias = Callable[[Callable[[Any], Coroutine[Any, Any, Any]]], Any]
 
 
-class BlockingIterator(Generator[T, None, None]):
+class BlockingIterator[T](Generator[T]):
     """Behaves like a generator, except that a KeyboardInterrupt neither ends it nor loses a batch."""
 
     def __init__(self, run: RunOnLoop, source: BatchIterator[T]) -> None:

@@ -1,7 +1,5 @@
 """The local copy of a written file that can also be read, or that an older server would not let seek."""
 
-from __future__ import annotations
-
 from tempfile import SpooledTemporaryFile
 
 from raftfs.client.http.body import Body, BytesBody, FileObjectBody

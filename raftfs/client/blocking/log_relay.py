@@ -4,8 +4,6 @@ A handler that writes to the store holds its lock while it waits for the event l
 logged anything. Any other slow handler would delay all calls and the renewal of leases.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import deque

@@ -4,8 +4,6 @@ Written data becomes visible on close. It is discarded if the file is closed whi
 collected without ``close``, so that a bug in a program cannot leave a partial file.
 """
 
-from __future__ import annotations
-
 import io
 from typing import Any, Final, cast
 

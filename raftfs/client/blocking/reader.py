@@ -1,20 +1,15 @@
 """The files that ``Client`` opens for reading."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os
 from collections.abc import Awaitable, Buffer, Callable, Iterator
-from typing import TypeVar
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.models import Entry
-
-T = TypeVar("T")
 
 
 class ReadableFile(io.BufferedReader):
@@ -60,7 +55,7 @@ class RawReader(io.RawIOBase):
         self.name = name
         self.entry = reader.entry
 
-    def _run(self, call: Callable[[], Awaitable[T]]) -> T:
+    def _run[T](self, call: Callable[[], Awaitable[T]]) -> T:
         require_open(self)
         if (runtime := self._get_runtime()) is not self._runtime:
             self._move_to(runtime)

@@ -3,10 +3,8 @@
 Unpickled copies with equal options share them, because a task queue unpickles a client for each task, and may keep all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.log_relay import LOG_RELAY
@@ -14,8 +12,6 @@ from raftfs.client.blocking.loop_thread import CallGroup, EventLoopThread
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.options import Options
 from raftfs.common.fork_hooks import after_fork, never_finalize
-
-T = TypeVar("T")
 
 type _Key = tuple[Options, type, bool | None]
 
@@ -113,7 +109,7 @@ class ClientRuntime:
             self._calls = CallGroup()
             _shared[key] = self._backend
 
-    def run(self, work: Coroutine[Any, Any, T], relay: CallbackRelay | None = None) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T], relay: CallbackRelay | None = None) -> T:
         return self.thread.run(work, relay, self._calls)
 
     def stop(self) -> None:

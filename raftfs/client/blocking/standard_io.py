@@ -1,7 +1,5 @@
 """The arguments and errors of Python's ``open`` and files, for the files of ``Client`` and of fsspec."""
 
-from __future__ import annotations
-
 import errno
 import io
 import operator

@@ -1,14 +1,11 @@
 """The position, seeks and writes of a written file, which the files of ``Client`` and of fsspec share."""
 
-from __future__ import annotations
-
 import errno
 import io
 import operator
 import os
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded
@@ -18,9 +15,6 @@ from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.threads import is_from_signal_handler
 from raftfs.errors import RaftfsError
-
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer, WriteableBuffer
 
 
 class UploadStream(io.RawIOBase):
@@ -87,7 +81,7 @@ class UploadStream(io.RawIOBase):
         # Otherwise io.TextIOWrapper has no ``tell``, and omits or repeats the byte order mark.
         return self.may_seek or self.has_text_layer
 
-    def write(self, data: ReadableBuffer) -> int:
+    def write(self, data: Buffer) -> int:
         self._check_open()
         view = memoryview(data)
         if not view.nbytes:
@@ -151,7 +145,7 @@ class UploadStream(io.RawIOBase):
             self._target = self._copy
             self._upload.truncate(0)
 
-    def readinto(self, buffer: WriteableBuffer) -> int:
+    def readinto(self, buffer: Buffer) -> int:
         if not (self._is_readable and isinstance(self._target, LocalCopy)):
             raise io.UnsupportedOperation("read")
         self._check_open()

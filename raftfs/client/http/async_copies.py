@@ -1,7 +1,5 @@
 """Copies the asynchronous files of a transaction, whose methods are not coroutines and so cannot read them at once."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Generator
 from typing import Any
 
@@ -22,7 +20,7 @@ class AsyncCopy(SeekableBody):
         self._copy: SeekableBody | None = None
         self._is_unread_part = async_files.is_multipart_part(source) and not source.at_eof()
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         return self._fill().__await__()
 
     async def _fill(self) -> None:

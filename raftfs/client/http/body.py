@@ -5,8 +5,6 @@ reread from any offset. Any other source is a stream, which is read once, to its
 most ``BUFFERED_BODY_BYTES_MAX`` of it have been read, so ``write`` sends it through a ``BufferedUpload``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import io
@@ -21,7 +19,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, It
 from functools import partial
 from itertools import chain
 from tempfile import SpooledTemporaryFile
-from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
+from typing import IO, Final, TypeAlias, cast
 
 from raftfs.client.argument_types import AsyncSource
 from raftfs.client.callbacks import run_callers_code
@@ -33,9 +31,8 @@ from raftfs.common.disk import portability
 from raftfs.common.native_threads import native_lock
 from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
-
-if TYPE_CHECKING:
-    from raftfs.client.http.resume import ResumableUpload
+lazy from raftfs.client.async_files import iter_async_blocks
+lazy from raftfs.client.http.resume import ResumableUpload
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
 
@@ -270,8 +267,6 @@ def make_body(data: Source) -> Body:
         return source
     if isinstance(source, (bytes, bytearray, memoryview)):
         return BytesBody(source)
-    from raftfs.client.async_files import iter_async_blocks  # kept out of a client's start-up
-
     if (stream := iter_async_blocks(source)) is not None:
         return StreamBody(stream)
     blocks = iter_blocks(source)

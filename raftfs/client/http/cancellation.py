@@ -1,24 +1,20 @@
 """Keeps a cancelled call from leaving something behind that its request has created in the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs.client.http.transport import Transport
 from raftfs.errors import RaftfsError
-
-T = TypeVar("T")
 
 UNDO_ACTIONS: Final = contextvars.ContextVar[list[Callable[[], None]] | None]("undo_actions", default=None)
 """Set for a blocking call, whose caller may be interrupted after the call has succeeded: a list that receives a
 function for each result of ``create_or_undo``."""
 
 
-async def create_or_undo(
+async def create_or_undo[T](
     transport: Transport, creating: Coroutine[Any, Any, T], undo: Callable[[T], Awaitable[object]]
 ) -> T:
     """Return the result of ``creating``. If the caller is cancelled, let that finish in the background and pass its

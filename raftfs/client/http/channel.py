@@ -3,8 +3,6 @@
 Must never happen: a channel adds a token to a request, or keeps anything that contains a caller's token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -17,7 +15,6 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 from weakref import WeakSet
 
 import aiohttp
@@ -41,10 +38,10 @@ from raftfs.common.outgoing.multiplexing import MultiplexedConnection, Multiplex
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
+lazy from raftfs.common.limit_waits import LimitWaits
+lazy from raftfs.common.outgoing.route_log import RouteLog
 
-if TYPE_CHECKING:
-    from raftfs.common.limit_waits import LimitWaits
-    from raftfs.common.outgoing.route_log import RouteLog
+type _RouteLogFactory = Callable[[], RouteLog]  # in a field, it would be imported with the dataclass
 
 
 @dataclass(frozen=True)
@@ -63,7 +60,7 @@ class Profile:
     always_multiplexes: bool = False
     is_unattended: bool = False
     prefers_local_member: bool = False
-    create_route_log: Callable[[], RouteLog] | None = None
+    create_route_log: _RouteLogFactory | None = None
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
     connection_waits: LimitWaits | None = None  # only a server has metrics

@@ -3,19 +3,14 @@
 Calls do not wait in aiohttp's pool, where new calls can overtake them and the wait would count as server inactivity.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque
 from contextlib import nullcontext
-from typing import TYPE_CHECKING
 
 from raftfs.client.http.retry import CallDeadline
 from raftfs.errors import DeadlineExceeded
-
-if TYPE_CHECKING:
-    from raftfs.common.limit_waits import LimitWaits
+lazy from raftfs.common.limit_waits import LimitWaits
 
 
 class NoFreeConnection(DeadlineExceeded):

@@ -1,7 +1,5 @@
 """``Credentials``: for whom a request is sent. Connections have no identity, except for a client certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -4,15 +4,12 @@ The first response carries the file's ETag and the store's revision. Later reque
 an open file) specify that revision, and a response with a different ETag is rejected, so versions are never mixed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 import aiohttp
 from multidict import istr
@@ -38,9 +35,7 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
 from raftfs.models import Entry
-
-if TYPE_CHECKING:
-    from raftfs.client.http.pending_request import PendingRequest
+lazy from raftfs.client.http.pending_request import PendingRequest
 
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})
@@ -102,7 +97,7 @@ class Download:
         """Undo ``use_permit``, before the first read."""
         self._needs_permit = False
 
-    async def chunks(self) -> AsyncGenerator[bytes, None]:
+    async def chunks(self) -> AsyncGenerator[bytes]:
         """Yield the data. Raises request errors, and Unavailable after too many attempts without progress."""
         failures = 0
         holds = None
@@ -129,7 +124,7 @@ class Download:
                 holds.release()
             await self.aclose()
 
-    async def zero_copy_parts(self) -> AsyncGenerator[bytes | SocketPart, None]:
+    async def zero_copy_parts(self) -> AsyncGenerator[bytes | SocketPart]:
         """Like ``chunks``, for a server that relays the data. A large download also yields ``SocketPart`` objects,
         which the kernel can copy from socket to socket without passing the data through this process."""
         async with aclosing(self.chunks()) as pieces:
@@ -161,9 +156,7 @@ class Download:
                 result.write(chunk)
             return result.getvalue()
 
-    def as_bytes_or_stream(
-        self, *, takes_sockets: bool
-    ) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None]:
+    def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
         iterator. ``takes_sockets``: allow ``SocketPart`` items, as in ``zero_copy_parts``."""
         if (data := self._take_if_complete()) is not None:

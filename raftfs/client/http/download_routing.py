@@ -1,12 +1,9 @@
 """Sends a gateway's long downloads to the member on its machine, and all others by the usual route."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace
 from http import HTTPStatus
-from typing import TypeVar
 
 from raftfs import limits
 from raftfs.client.http.request import Request
@@ -16,10 +13,8 @@ from raftfs.common.outgoing.local_member import is_worth_moving
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.errors import TooManyRequests
 
-T = TypeVar("T")
 
-
-async def send_download(transport: Transport, request: Request, consume: Consumer[T]) -> T:
+async def send_download[T](transport: Transport, request: Request, consume: Consumer[T]) -> T:
     """Like ``Transport.send``, for the GET of a file. ``consume`` must not read the body, nor return None."""
     url = _local_member_url(transport)
     if url is None:
@@ -48,7 +43,9 @@ def _local_member_url(transport: Transport) -> str | None:
     return url if transport.credentials.current().may_send_to(url) else None
 
 
-async def _read_unless_long(transport: Transport, request: Request, consume: Consumer[T], local_url: str) -> T | None:
+async def _read_unless_long[T](
+    transport: Transport, request: Request, consume: Consumer[T], local_url: str
+) -> T | None:
     async def consume_unless_long(response: NodeResponse) -> T | None:
         is_served_locally = response.status != 0 and response_url(response).startswith(f"{local_url}/")
         if is_served_locally or not is_worth_moving(response):
@@ -59,7 +56,7 @@ async def _read_unless_long(transport: Transport, request: Request, consume: Con
     return await transport.send(replace(request, ok_statuses=request.ok_statuses | {0}), consume_unless_long)
 
 
-async def _try_local_member(transport: Transport, request: Request, consume: Consumer[T], url: str) -> T | None:
+async def _try_local_member[T](transport: Transport, request: Request, consume: Consumer[T], url: str) -> T | None:
     """Return None if another node may do better. Raises the errors that every node would report."""
     member = transport.channel.failover.members.local_member
     sent_s = time.monotonic()

@@ -1,26 +1,21 @@
 """Validates call arguments and encodes them as request targets, query parameters and headers."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import hashlib
 from collections.abc import AsyncIterator, Mapping
-from typing import TYPE_CHECKING, Literal, Protocol, TypeVar
+from typing import Literal, Protocol
 from urllib.parse import quote
+lazy import mimetypes
+lazy from mimetypes import MimeTypes
 
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import metadata_headers
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import InvalidRequest
+lazy from raftfs.models import Consistency, ObjectLockRequest
 
-if TYPE_CHECKING:
-    from mimetypes import MimeTypes
-
-    from raftfs.models import Consistency, ObjectLockRequest
-
-V = TypeVar("V")
 Ack = Literal["quorum", "all"]
 
 _TYPES_WITH_OWN_CHARSET = frozenset({"text/css", "text/html", "text/xml"})
@@ -67,7 +62,7 @@ def read_query_params(
             raise InvalidRequest("max_staleness requires consistency='bounded'")
         try:
             query["max_staleness"] = f"{max_staleness:g}"
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise TypeError(f"max_staleness must be a number, not {type(max_staleness).__name__}") from None
     if revision is not None:
         query["revision"] = format_integer("revision", revision)
@@ -140,7 +135,7 @@ def content_headers(content_type: str | None, metadata: Mapping[str, str] | None
     return headers
 
 
-def check_metadata(metadata: Mapping[str, V] | None, *, allow_none: bool = False) -> dict[str, V]:
+def check_metadata[V](metadata: Mapping[str, V] | None, *, allow_none: bool = False) -> dict[str, V]:
     """Return a copy of ``metadata``. Raises TypeError for non-strings; ``allow_none`` also permits None values."""
     if metadata is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
@@ -165,8 +160,6 @@ def guess_content_type(path: str) -> str | None:
 @functools.cache
 def _builtin_mime_types() -> MimeTypes:
     """Return Python's built-in MIME table, so that a file's type does not depend on the machine that uploads it."""
-    import mimetypes
-
     return mimetypes.MimeTypes()
 
 

@@ -1,7 +1,5 @@
 """The lease on which a write is conditional if its caller names none."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Lets a gateway's slow path continue with the result of a local read (``raftfs.common.protocol.local_reads``)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 
@@ -43,7 +41,7 @@ class LocalDownload(Download):
         super().__init__(transport, pinned, entry.start, entry.start + local.length, use_permit=True)
         self._local = local
         self._first = local.body
-        self._pieces: AsyncGenerator[bytes | LocalPart, None] | None = None  # those after ``_first``
+        self._pieces: AsyncGenerator[bytes | LocalPart] | None = None  # those after ``_first``
 
     async def try_start(self, *, takes_sockets: bool) -> bool:
         """Read the first piece. If that fails, an ordinary request can still report an error with a status."""
@@ -58,16 +56,14 @@ class LocalDownload(Download):
         self._first = first
         return True
 
-    def as_bytes_or_stream(
-        self, *, takes_sockets: bool
-    ) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None]:
+    def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart]:
         if self._pieces is None:
             return self._first
         return self._stream(self._pieces, takes_sockets=takes_sockets)
 
     async def _stream(
-        self, pieces: AsyncGenerator[bytes | LocalPart, None], *, takes_sockets: bool
-    ) -> AsyncGenerator[bytes | LocalPart | SocketPart, None]:
+        self, pieces: AsyncGenerator[bytes | LocalPart], *, takes_sockets: bool
+    ) -> AsyncGenerator[bytes | LocalPart | SocketPart]:
         async with aclosing(pieces):
             self._position += len(self._first)
             yield self._first

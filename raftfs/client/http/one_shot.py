@@ -5,8 +5,6 @@ simplest response. Otherwise it returns None, and the caller falls back to ``Asy
 and errors. It must never return different data than ``AsyncClient`` would.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -61,7 +59,7 @@ def try_list(path: str, endpoints: str | None = None, connection: str | None = N
         page = json.loads(body)
         listed = [ShortListingEntry(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
         is_complete = page["next"] is None and all(isinstance(text, str) for entry in listed for text in entry)
-    except (LookupError, RecursionError, TypeError, ValueError):
+    except LookupError, RecursionError, TypeError, ValueError:
         return None
     return listed if is_complete else None
 
@@ -107,7 +105,7 @@ def _try_get(
             ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
             connection.sendall(head)
             return _receive_body(connection, required, ends_s)
-    except (OSError, OverflowError, ValueError):  # ValueError: an invalid path, port or token
+    except OSError, OverflowError, ValueError:  # ValueError: an invalid path, port or token
         return None
 
 

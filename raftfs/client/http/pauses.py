@@ -1,15 +1,11 @@
 """Repeats a transfer whose deadline passed while the process was stopped or its event loop was blocked."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs.client.http.request import Request
 from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
-
-T = TypeVar("T")
 
 _TICK_S: Final = 0.25
 
@@ -26,7 +22,7 @@ class _RunningTime:
         self.timer = asyncio.get_running_loop().call_later(_TICK_S, self._tick)
 
 
-async def retry_after_pause(
+async def retry_after_pause[T](
     request: Request, send: Callable[[], Awaitable[T]], deadline_s: float, *, applies_once: bool = False
 ) -> T:
     """Call ``send`` again if it fails after the program was paused for much of ``deadline_s``. The caller's own timeout

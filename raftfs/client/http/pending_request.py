@@ -1,7 +1,5 @@
 """A request that is sent without starting a coroutine, for gateways that serve most requests from callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TypeAlias

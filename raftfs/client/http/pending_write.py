@@ -1,7 +1,5 @@
 """A write that is sent without starting a coroutine, and that the transport can adopt as a request's first attempt."""
 
-from __future__ import annotations
-
 import msgspec
 
 from raftfs.client.http.body import BytesBody

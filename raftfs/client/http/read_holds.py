@@ -6,8 +6,6 @@ never deleted on the cluster: it expires soon after its last reader ends or is d
 Holds are best effort. A reader without one continues, and raises Pruned if its data is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,13 +1,11 @@
 """The description of a request, which ``transport`` sends."""
 
-from __future__ import annotations
-
 import json
 import math
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import unquote, urlencode
 
 from pydantic import BaseModel
@@ -19,9 +17,7 @@ from raftfs.common.protocol.routes import ROUTES, Delivery, Route, route_of
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.common.redaction import redact
 from raftfs.limits import INLINE_BYTES_MAX
-
-if TYPE_CHECKING:
-    from raftfs.client.http.pending_request import PendingRequest
+lazy from raftfs.client.http.pending_request import PendingRequest
 
 _SUCCESS_BY_METHOD: Final = {"GET": frozenset({200}), "HEAD": frozenset({200}), "DELETE": frozenset({204})}
 _WRITE_SUCCESS: Final = frozenset({200, 201})

@@ -1,13 +1,11 @@
 """Converts HTTP responses into models and errors. A server may send anything, so everything is validated."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from multidict import istr
@@ -33,8 +31,6 @@ from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFaile
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
-
-Model = TypeVar("Model", bound=BaseModel)
 
 _ETAG = re.compile(r'"r([0-9]+)"')
 _METADATA_PREFIX: Final = "raftfs-meta-"
@@ -77,11 +73,11 @@ async def read_response(response: NodeResponse) -> bytes:
     return await read_body(response, CLIENT_ANSWER_BYTES_MAX, BadAnswer)
 
 
-async def read_response_as_model(model: type[Model], response: NodeResponse) -> Model:
+async def read_response_as_model[Model: BaseModel](model: type[Model], response: NodeResponse) -> Model:
     return parse_model(model, await read_response(response), response_url(response))
 
 
-def parse_model(model: type[Model], body: bytes, url: str) -> Model:
+def parse_model[Model: BaseModel](model: type[Model], body: bytes, url: str) -> Model:
     """Parse a response body as ``model``. Raises BadAnswer, which describes the first mismatch."""
     try:
         return model.model_validate_json(body)
@@ -240,7 +236,7 @@ def parse_version(entry: Entry, headers: Mapping[str, str], url: str) -> models.
     """Complete the entry in the response to a read by version ID. Raises BadAnswer."""
     try:
         return models.Version.model_validate({**dict(entry), **json.loads(headers[VERSION_SPAN])})
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise BadAnswer(f"the response from {url} has no valid {VERSION_SPAN}") from None
 
 

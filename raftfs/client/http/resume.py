@@ -1,7 +1,5 @@
 """Resumable uploads: the store retains the bytes received so far under the upload's name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Retry policy and deadlines. The caller supplies the clock and the randomness, and does all I/O."""
 
-from __future__ import annotations
-
 import random
 from contextvars import ContextVar
 from typing import Final, NoReturn

@@ -1,7 +1,5 @@
 """Streams the request body of one attempt, and cancels an attempt that makes no progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,15 +1,13 @@
 """Provides the token of a client that was given none: the session that ``raftfs login`` stored, or one for which the
 workload's JWT is exchanged. Gateways never have a keeper, because they send requests on behalf of others."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from raftfs import limits, models
 from raftfs.client import stored_sessions
@@ -23,7 +21,6 @@ from raftfs.common.redaction import Secret, redact
 from raftfs.errors import DeadlineExceeded, Forbidden, NotFound, RaftfsError, Unauthorized, Unavailable, UnknownOutcome
 from raftfs.models.validation import build_model
 
-T = TypeVar("T")
 SESSION_ENDED: Final = "your session has expired or was revoked: run `raftfs login`"
 
 Fetch: TypeAlias = Callable[[Request], Awaitable[bytes]]
@@ -66,7 +63,7 @@ class SessionKeeper:
     def current(self) -> Credentials:
         return self._credentials
 
-    async def attempt_in_session(
+    async def attempt_in_session[T](
         self, request: Request, attempt: Callable[[Credentials], Awaitable[T]], fetch: Fetch, deadline: CallDeadline
     ) -> T:
         """Make an attempt with the session's token. If that is rejected, try once more with a new one."""
@@ -168,7 +165,7 @@ class SessionKeeper:
         self._signed_in_pid = os.getpid()
 
 
-async def _sign_in_for(request: Request, signing_in: Awaitable[T]) -> T:
+async def _sign_in_for[T](request: Request, signing_in: Awaitable[T]) -> T:
     """Await a call of the keeper. Its error is that of an attempt of ``request`` that was never sent."""
     try:
         return await signing_in

@@ -1,7 +1,5 @@
 """Reads the files and iterables that a caller passes as data. Everything here runs the caller's code, and may block."""
 
-from __future__ import annotations
-
 import errno
 import inspect
 import io
@@ -129,7 +127,7 @@ def _wait_readable_if_nonblocking(file: IO[bytes]) -> bool:
         # Asking a SpooledTemporaryFile for its descriptor would move it to the disk.
         if can_rewind(file) or os.get_blocking(file.fileno()):
             return False
-    except (AttributeError, OSError, ValueError):  # it has no descriptor, or has closed itself at its end
+    except AttributeError, OSError, ValueError:  # it has no descriptor, or has closed itself at its end
         return False
     poller = select.poll()
     poller.register(file.fileno(), select.POLLIN)

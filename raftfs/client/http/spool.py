@@ -1,7 +1,5 @@
 """Keeps copies of the files and iterables of a transaction until it is committed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from tempfile import SpooledTemporaryFile

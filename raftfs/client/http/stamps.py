@@ -1,8 +1,6 @@
 """Collects the stamps that nodes send while a gateway handles one request. Each confirms something that the gateway has
 cached; see ``BUCKET_STAMP`` and ``GRANTS_DIGEST`` in ``protocol.headers``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -8,8 +8,6 @@ A full HTTP client would use most of the CPU time of a small request, so an atte
 connection is established, and both the request and its response fit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -18,7 +16,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Protocol, TypeAlias
 
 import aiohttp
 import msgspec
@@ -88,8 +86,7 @@ from raftfs.errors import (
     set_filenames,
 )
 
-T = TypeVar("T")
-Consumer: TypeAlias = Callable[[NodeResponse], Awaitable[T]]
+type Consumer[T] = Callable[[NodeResponse], Awaitable[T]]
 LimiterKind: TypeAlias = Literal["small", "upload", "download", "held", "locking", "renewal", "probe"]
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
 _ATTEMPT_FRACTION: Final = 2 / 3  # of a call's timeout, if there is another endpoint
@@ -102,7 +99,7 @@ _INNER_RANGE: Final = re.compile(r"bytes=([1-9][0-9]*)-([0-9]+)")
 class Observer(Protocol):
     """Sees a transport's calls and attempts, and may delay or fail them."""
 
-    async def observe_call(
+    async def observe_call[T](
         self, request: Request, consume: Consumer[T], send: Callable[[Request, Consumer[T]], Awaitable[T]]
     ) -> T: ...
 
@@ -110,7 +107,7 @@ class Observer(Protocol):
 
 
 @dataclass(slots=True)  # never modified, but a frozen one takes several times as long to create
-class _Exchange(Generic[T]):
+class _Exchange[T]:
     """A request on its way to one server, and the consumer of the response."""
 
     request: Request
@@ -164,7 +161,7 @@ class Transport:
         if isinstance(self.credentials, SessionKeeper):
             await self.credentials.sign_out(self.fetch_without_session)
 
-    def send(self, request: Request, consume: Consumer[T]) -> Coroutine[Any, Any, T]:
+    def send[T](self, request: Request, consume: Consumer[T]) -> Coroutine[Any, Any, T]:
         """Send a request, retrying until an expected response arrives, and return the result of ``consume`` for it.
 
         Raises the server's error; Unavailable, DeadlineExceeded or UnknownOutcome at the deadline; BadAnswer; or the
@@ -174,7 +171,7 @@ class Transport:
             return self._send(request, consume)
         return self._observer.observe_call(request, consume, self._send)
 
-    async def send_once(self, member_url: str, request: Request, consume: Consumer[T]) -> T:
+    async def send_once[T](self, member_url: str, request: Request, consume: Consumer[T]) -> T:
         """Send a read to one member over HTTP, without affecting the route of other requests. Raises AttemptFailure."""
         self._require_not_blocked(request)
         credentials = self.credentials.current()
@@ -188,7 +185,7 @@ class Transport:
         bypasses the limiters and the observer, which may wait for requests that in turn wait for the keeper."""
         return await Transport(self.channel, Credentials())._send(request, read_response, waiting)
 
-    async def _send(self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
+    async def _send[T](self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
         self._require_not_blocked(waiting or request)
         credentials = self.credentials.current()
         request = _limit_to_public_paths(request, credentials)
@@ -280,7 +277,7 @@ class Transport:
             return None
         return first_contact.FirstContact(self.options.endpoints, now_s)
 
-    def _record_success(self, exchange: _Exchange[T], sent_s: float, has_member_timed_out: bool) -> None:
+    def _record_success[T](self, exchange: _Exchange[T], sent_s: float, has_member_timed_out: bool) -> None:
         if exchange.request.is_small and can_route_directly(exchange.request):
             self.channel.load.record_success(exchange.endpoint if exchange.direct else None, sent_s)
         if self.channel.route_log is not None:
@@ -325,7 +322,7 @@ class Transport:
                 headers["Content-Length"] = str(request.body.size)
         return headers
 
-    async def _attempt(self, exchange: _Exchange[T], credentials: Credentials) -> T:
+    async def _attempt[T](self, exchange: _Exchange[T], credentials: Credentials) -> T:
         """Send a request once: in a frame if possible, and otherwise over HTTP."""
         request = exchange.request
         endpoint = exchange.endpoint
@@ -392,7 +389,7 @@ class Transport:
             request.body.on_progress(len(data))
         return result
 
-    async def _attempt_over_http(self, exchange: _Exchange[T], headers: Mapping[str, str]) -> T:
+    async def _attempt_over_http[T](self, exchange: _Exchange[T], headers: Mapping[str, str]) -> T:
         """``headers``: those of the exchange, with the credentials of this attempt."""
         request = exchange.request
         endpoint = exchange.endpoint
@@ -545,14 +542,14 @@ class Transport:
             return self.options.attempt_s
         return min(self.options.attempt_s, deadline.length_s * _ATTEMPT_FRACTION)
 
-    def _idle_timeout_s(self, exchange: _Exchange[T]) -> float:
+    def _idle_timeout_s[T](self, exchange: _Exchange[T]) -> float:
         limit_s = self._attempt_limit_s(exchange.deadline)
         if not exchange.direct:
             return limit_s
         max_s = limits.CLIENT_SHORTCUT_S_MAX if exchange.request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
         return min(limit_s, self.channel.load.adjusted_timeout_s(max_s))
 
-    def _abandon_if_stalled(
+    def _abandon_if_stalled[T](
         self,
         exchange: _Exchange[T],
         idle_s: float,
@@ -572,7 +569,7 @@ class Transport:
 
         return StallWatch(self.channel.liveness, exchange.endpoint, servers, left_s, abandon, moved_s)
 
-    def _extend_timeout_while_alive(
+    def _extend_timeout_while_alive[T](
         self,
         exchange: _Exchange[T],
         idle_s: float,
@@ -614,7 +611,7 @@ class Transport:
             deadline.extend_for_replication(now_s)
 
     @staticmethod
-    async def _handle_response(exchange: _Exchange[T], response: NodeResponse) -> T:
+    async def _handle_response[T](exchange: _Exchange[T], response: NodeResponse) -> T:
         """Return the result of ``consume`` for a response. Raises RaftfsError if its status is unexpected."""
         first_contact.record_response(exchange.endpoint)
         record_stamps(response.headers)
@@ -624,7 +621,7 @@ class Transport:
             raise with_miss(await _read_error_response(response, exchange.endpoint), parse_miss(response.headers))
         return await exchange.consume(response)
 
-    async def _refresh_upload_offset(
+    async def _refresh_upload_offset[T](
         self, exchange: _Exchange[T], upload: ResumableUpload, credentials: Credentials
     ) -> None:
         """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""

@@ -1,7 +1,5 @@
 """Bounds the memory that all written files of one client use together."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from typing import Final, Protocol

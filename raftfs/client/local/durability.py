@@ -1,8 +1,6 @@
 """Makes local files survive a power cut. The order is always: flush a file, rename it, flush its directory, and only
 then record it or delete its predecessor. All functions block, and raise OSError instead of ending the process."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
@@ -34,7 +32,7 @@ def flush_stream(stream: IO[bytes]) -> None:
     stream.flush()
     try:
         descriptor = stream.fileno()
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return
     if stat.S_ISREG(os.fstat(descriptor).st_mode):
         fsync.sync_disposable(descriptor)

@@ -8,8 +8,6 @@ replace, such as a mount point, is overwritten at the end instead, except on Win
 it arrives.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,7 +1,5 @@
 """Exclude patterns for ``raftfs sync``, with the semantics of rsync."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ A mode is *restricted* if it lacks a permission of the usual 0644, or of 0755 fo
 file gets the mode of its source. A replaced file keeps its own, minus what a restricted source denies to other users.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Mapping
 

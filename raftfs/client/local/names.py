@@ -1,8 +1,6 @@
 """Maps paths in the store to local paths. Some names are invalid on Windows, and some file systems treat different
 names as the same file, as macOS and Windows usually do for ``README`` and ``readme``."""
 
-from __future__ import annotations
-
 import tempfile
 import unicodedata
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ whoever can write to the store has chosen its target. One-way transfers keep no 
 fixed modification time, which survives a rename. Linux allows no extended attributes on links.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

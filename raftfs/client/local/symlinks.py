@@ -1,8 +1,6 @@
 """Detects symbolic links in a local directory in which a sync deletes files. A link can point anywhere, so writing or
 deleting through it would change files that the user did not specify."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -1,7 +1,5 @@
 """Temporary files that raftfs creates in a local tree. A sync never uploads them, and cleans up abandoned ones."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

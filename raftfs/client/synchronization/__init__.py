@@ -2,11 +2,4 @@
 directories in one or two stores (``remote_sync``), and bidirectional sync (``two_way``). It also owns delta downloads
 of large files and the guard against mass deletion. Start reading at ``local_sync``."""
 
-from typing import TYPE_CHECKING
-
-from raftfs.common.lazy_imports import LazyPackage
-
-if TYPE_CHECKING:
-    from raftfs.client.synchronization import methods as methods
-else:
-    __getattr__ = LazyPackage(__name__, ["methods"]).load
+lazy from raftfs.client.synchronization import methods as methods

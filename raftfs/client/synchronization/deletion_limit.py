@@ -1,7 +1,5 @@
 """Guards against accidental mass deletion by a sync: the percentage limit, and the detection of unmounted disks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from typing import Final

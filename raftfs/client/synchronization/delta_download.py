@@ -4,15 +4,13 @@ The new version is assembled next to the target in a file with a fixed name, so 
 is killed. A chunk is reused if that file or the old version has data with the right digest at the same offset.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from blake3 import blake3
 
@@ -25,11 +23,9 @@ from raftfs.client.local.files import DownloadTarget, MayReplace, copy_permissio
 from raftfs.client.threads import run_in_thread
 from raftfs.common.disk import portability
 from raftfs.common.revisions import StoreRevision
+lazy from raftfs.client.export_pages import TreeEntry
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
 
 
 _CONCURRENT_CHUNKS: Final = 4

@@ -7,8 +7,6 @@ Extra files in the target are deleted last, and only if every file could be tran
 the transfer starts, and are not deleted if they have changed since.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets
@@ -18,7 +16,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from blake3 import blake3
 
@@ -60,9 +58,7 @@ from raftfs.errors import (
     NotFound,
     PreconditionFailed,
 )
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.export_pages import TreeEntry
 
 RemoteEntries: TypeAlias = dict[str, "TreeEntry"]
 """The entries below a directory in the store, keyed by relative path."""
@@ -596,7 +592,7 @@ async def _stat_local_entries(
                     unfollowed.add(name)
                     return found
                 found = os.stat(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
             raise InvalidRequest(f"{target.path_of(name)} is neither a file nor a directory")
@@ -729,7 +725,7 @@ def _find_local_only_entries(top: Path, stored: Collection[str], excluded: Exclu
                 os.path.isfile(path) or os.path.isdir(path) or stored_links.is_created_link(path)
             ):
                 found[name] = _LocalOnlyEntry(path, None if is_directory else _file_fingerprint(path))
-        except (InvalidPath, FileNotFoundError):
+        except InvalidPath, FileNotFoundError:
             continue
         except OSError as error:
             scan.unreadable[name] = error

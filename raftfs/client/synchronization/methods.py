@@ -1,12 +1,10 @@
 """``fs.sync`` and ``fs.snapshots``. The modules that do the work are imported on first use: few programs need them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.api.omissions import Omissions, OnUnreadable
 from raftfs.client.api.snapshots import SnapshotCatalog
 from raftfs.client.api.transfer import BothSummary, OnError, RestoreSummary, SyncSummary
@@ -20,9 +18,13 @@ from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import InvalidRequest
+lazy from raftfs.client.local.filters import ExcludeRules
+lazy from raftfs.client.synchronization import local_sync, remote_sync
+lazy from raftfs.client.synchronization.restore import restore
+lazy from raftfs.client.synchronization.two_way import TwoWayOptions, sync_two_way
 
 
-class Sync(Namespace[C]):
+class Sync[C](Namespace[C]):
     """Synchronization of directories, which transfers only their differences."""
 
     _client: FileTransferMixin
@@ -59,9 +61,6 @@ class Sync(Namespace[C]):
         before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
         InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
         """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync  # few programs need to hash files
-
         options = local_sync.SyncOptions(
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), None, max_delete
         )
@@ -94,9 +93,6 @@ class Sync(Namespace[C]):
 
         Files that cannot be transferred are reported as by ``get_tree``, and ``delete`` is then skipped.
         """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync
-
         local = remote_spellings.require_local_destination(local)
         resolved = await self._client._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
@@ -137,9 +133,6 @@ class Sync(Namespace[C]):
         """
         if not isinstance(to, Configured | None):
             raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync, remote_sync
-
         resolved = await self._client._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
@@ -184,9 +177,6 @@ class Sync(Namespace[C]):
         many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
         call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
         """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization.two_way import TwoWayOptions, sync_two_way
-
         local = remote_spellings.require_local_destination(local)
         internal_patterns = [
             *temporary_files.internal_exclude_patterns(local),
@@ -205,7 +195,7 @@ class Sync(Namespace[C]):
         return await sync_two_way(self._client, local, paths.normalize(remote), options, on_error)
 
 
-class Snapshots(SnapshotCatalog[C]):
+class Snapshots[C](SnapshotCatalog[C]):
     """Named snapshots of the whole file tree."""
 
     _client: FileTransferMixin
@@ -224,8 +214,6 @@ class Snapshots(SnapshotCatalog[C]):
         file whose old version was pruned from the history, which is left as it is. Raises NotFound if ``path`` did not
         exist then, Pruned if the whole revision has expired, QuotaExceeded and UpgradeUnfinished.
         """
-        from raftfs.client.synchronization.restore import restore
-
         if (resolved := await self._client._resolve_revision(revision, at)) is None:
             raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")
         with self._client._new_holds() as holds:

@@ -1,15 +1,13 @@
 """``sync.copy``: one-way sync between two directories in the same store or in two stores. Within one store, no file
 content is transferred; between two stores, content passes through this process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
@@ -46,9 +44,7 @@ from raftfs.common.disk.file_attributes import MTIME, TIMES, time_text, undo_inh
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import Conflict, Pruned, RaftfsError
 from raftfs.models import LeaderStatus
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.export_pages import TreeEntry
 
 
 class _RemoteFileRangeBody(SeekableBody):

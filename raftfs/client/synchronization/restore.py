@@ -7,8 +7,6 @@ quotas. Each run starts with a new comparison, so an interrupted one can be repe
 If the old state of a file was pruned from the history, that file is reported and left as it is, wherever it is now.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -296,7 +294,7 @@ async def _is_known_to_be_later(client: StoreCalls, time_ms: int, revision: Stor
     just_before = datetime.fromtimestamp((time_ms - 0.5) / 1000, UTC)  # is rounded down to the previous millisecond
     try:
         return await History(client).revision_at(just_before) >= revision
-    except (errors.Pruned, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: this machine's clock is behind
+    except errors.Pruned, errors.Forbidden, errors.InvalidRequest:  # InvalidRequest: this machine's clock is behind
         return False
 
 

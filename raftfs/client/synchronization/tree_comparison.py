@@ -1,10 +1,8 @@
 """Compares two trees by streaming their entries, in constant memory. Restores, backups and replication share it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from raftfs import limits
 from raftfs.client.api.store import StoreCalls
@@ -25,7 +23,7 @@ class RemoteTree(NamedTuple):
 
     async def entries(
         self, path: str, *, page_size: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT
-    ) -> AsyncGenerator[TreeEntry, None]:
+    ) -> AsyncGenerator[TreeEntry]:
         """Yield the entry at a path and its descendants, in tree order with full chunk lists. Yield nothing if the path
         does not exist."""
         async with aclosing(self._pages(path, page_size)) as pages, aclosing(join_continued_entries(pages)) as entries:
@@ -36,7 +34,7 @@ class RemoteTree(NamedTuple):
         async with aclosing(self.entries(path, page_size=1)) as found:
             return await anext(found, None)
 
-    async def _pages(self, path: str, page_size: int) -> AsyncGenerator[list[TreeEntry], None]:
+    async def _pages(self, path: str, page_size: int) -> AsyncGenerator[list[TreeEntry]]:
         skip_pruned = self.pruned is not None
         pages = self.client.export_pages(
             path, revision=self.revision, data_since=self.data_since, limit=page_size, skip_pruned=skip_pruned
@@ -51,7 +49,7 @@ class RemoteTree(NamedTuple):
             return
 
 
-async def join_continued_entries(pages: AsyncIterator[list[TreeEntry]]) -> AsyncGenerator[TreeEntry, None]:
+async def join_continued_entries(pages: AsyncIterator[list[TreeEntry]]) -> AsyncGenerator[TreeEntry]:
     """Yield each path of an export once. An export splits a file with a long list of chunks into several entries."""
     current: TreeEntry | None = None
     async for page in pages:
@@ -71,11 +69,7 @@ class _HasPath(Protocol):
     def path(self) -> str: ...
 
 
-Left = TypeVar("Left", bound=_HasPath)
-Right = TypeVar("Right", bound=_HasPath)
-
-
-class PathPair(NamedTuple, Generic[Left, Right]):
+class PathPair[Left: _HasPath, Right: _HasPath](NamedTuple):
     """A path with its entries in two trees. At least one of them exists."""
 
     path: str
@@ -83,9 +77,9 @@ class PathPair(NamedTuple, Generic[Left, Right]):
     right: Right | None
 
 
-async def pair_by_path(
+async def pair_by_path[Left: _HasPath, Right: _HasPath](
     lefts: AsyncIterator[Left], rights: AsyncIterator[Right]
-) -> AsyncGenerator[PathPair[Left, Right], None]:
+) -> AsyncGenerator[PathPair[Left, Right]]:
     """Yield one pair for each path that is in either tree (a merge join). Both inputs must be sorted by
     ``paths.tree_order_key``, and so is the result: a directory is directly followed by all its descendants."""
     left = await anext(lefts, None)
@@ -125,7 +119,7 @@ def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:
 
 async def diff_trees(
     source: RemoteTree, target: RemoteTree, path: str, is_same: Callable[[TreeEntry, TreeEntry], bool] = is_same_entry
-) -> AsyncGenerator[EntryDiff, None]:
+) -> AsyncGenerator[EntryDiff]:
     """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference.
     An entry that ends up in ``source.pruned`` is no difference, unless the target's has another type."""
     async with aclosing(target.entries(path)) as old_entries:
@@ -159,7 +153,7 @@ async def diff_trees(
                     yield EntryDiff(new, old, source.revision)
 
 
-async def _prepend(first: TreeEntry, rest: AsyncIterator[TreeEntry]) -> AsyncGenerator[TreeEntry, None]:
+async def _prepend(first: TreeEntry, rest: AsyncIterator[TreeEntry]) -> AsyncGenerator[TreeEntry]:
     yield first
     async for entry in rest:
         yield entry

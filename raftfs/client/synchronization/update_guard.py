@@ -1,16 +1,12 @@
 """Keeps a sync with ``update`` from overwriting a file that was written in the target after the comparison."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftfs.errors import AlreadyExists, PreconditionFailed
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.export_pages import TreeEntry
 
 TARGET_CHANGED_ERRORS: Final = (PreconditionFailed, AlreadyExists)
 

@@ -1,7 +1,5 @@
 """Finds out whether scattered reads of some files would have to wait for a slow disk."""
 
-from __future__ import annotations
-
 import heapq
 import mmap
 import os

@@ -7,21 +7,17 @@ A read from the page cache takes a microsecond, much less than a switch of threa
 At the first bytes that are not cached, the function is abandoned. A thread loads them, and the function starts again.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import threading
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, ParamSpec, TypeVar
+from typing import Final, NamedTuple
 
 from raftfs.common.disk import portability
 
 _log = logging.getLogger(__name__)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _RANGES_PER_LOAD_MAX: Final = 32
 _INODE_CACHED_S: Final = 60.0  # for this long after a file was opened, opening it again is assumed not to need the disk
@@ -55,13 +51,13 @@ class _Attempt(threading.local):
 _attempt: Final = _Attempt()
 
 
-def if_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+def if_cached[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function, but raise NotCached where it would wait for the disk. That also ends SQLite's transaction, so
     the caller must leave its own before it reads again."""
     return _run_attempt(_attempt.loaded or {}, function, *args, **kwargs)
 
 
-async def when_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+async def when_cached[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function on the event loop, as soon as it needs no disk. Yields only before a repetition, and never after
     the call that succeeds. Raises the function's errors, and Unavailable if the disk does not respond.
 
@@ -79,7 +75,7 @@ async def when_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kw
         loaded |= await reads.load(missing[:_RANGES_PER_LOAD_MAX])
 
 
-def _run_attempt(loaded: _Loaded, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+def _run_attempt[**P, T](loaded: _Loaded, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     outer = _attempt.loaded
     _attempt.loaded = loaded
     try:

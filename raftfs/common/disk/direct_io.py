@@ -1,7 +1,5 @@
 """Writes that bypass the page cache. Allocating and filling its pages is most of the CPU time of a large write."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

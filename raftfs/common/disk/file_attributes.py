@@ -5,8 +5,6 @@ executable. The state machine uses this module (``server.state.files.attributes`
 owners are parsed, or to what ``for_new_contents`` removes, needs a new data format.
 """
 
-from __future__ import annotations
-
 import calendar
 import os
 import re

@@ -1,8 +1,6 @@
 """The units in which the kernel caches files. It drops such a *folio* only if a request covers all of it, so a read
 that must come from the disk has to drop an aligned range."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 from pathlib import Path

@@ -7,8 +7,6 @@ and the other members. A write that the disk fails is handled the same way. A fu
 before the fsync raises an error, which can be handled.
 """
 
-from __future__ import annotations
-
 import bisect
 import errno
 import os

@@ -9,8 +9,6 @@ Python's own handlers run later and in the main thread, so this one is a ``ctype
 signal is synchronous: it interrupts SQLite at a write to the index, where it holds no lock but that of its connection.
 """
 
-from __future__ import annotations
-
 import ctypes
 import logging
 import os

@@ -1,7 +1,5 @@
 """Reads Linux's mount table, without sending a request to any mounted file system."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

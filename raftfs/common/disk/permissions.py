@@ -1,8 +1,6 @@
 """Messages for missing permissions in a data directory. Such an error says nothing about the data: it usually means
 that a command once ran as root, and left files that the service user cannot open."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from contextlib import suppress

@@ -6,8 +6,6 @@ platform does not prove that a name exists, though: Python defines only what the
 ``tests/repository/test_python_builds.py``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -3,8 +3,6 @@
 Some file systems have no permissions, so a failure to set them is ignored.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

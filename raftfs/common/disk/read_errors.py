@@ -5,8 +5,6 @@ one file. But a disk that has failed as a whole returns the same errors, and its
 may be discarded. An error therefore counts as corruption only if the disk passes a probe and the read then fails again.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import os
@@ -14,13 +12,11 @@ import tempfile
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from raftfs.common.disk import fsync, portability
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
-
-T = TypeVar("T")
 
 # EUCLEAN and EBADMSG come from ext4 and XFS, EBADE from ZFS, and ENODATA and EILSEQ from the block layer.
 _CORRUPTION_NAMES: Final = ("EIO", "EUCLEAN", "EBADMSG", "EBADE", "ENODATA", "EILSEQ")
@@ -89,7 +85,7 @@ def raise_for_metadata_error(error: OSError, default: Path) -> NoReturn:
     raise UnreadableData.at_offset(path, 0, error) from error
 
 
-def _read_or_classify(path: Path, offset: int, read: Callable[[], T]) -> T:
+def _read_or_classify[T](path: Path, offset: int, read: Callable[[], T]) -> T:
     """Return the result of ``read``. Raises UnreadableData, DiskFailed, or an OSError that is not about the data."""
     try:
         return read()

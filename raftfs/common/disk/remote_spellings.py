@@ -4,8 +4,6 @@
 named ``s3:``. The decision depends only on the text. A path that starts with ``/`` or ``./`` is never remote.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

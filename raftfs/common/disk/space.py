@@ -9,8 +9,6 @@ A disk counts as full when the file system reports too little free space, and al
 space despite reporting enough, as happens with a quota.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os
@@ -22,7 +20,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import limits
 from raftfs.errors import QuotaExceeded, StorageFull
@@ -50,7 +48,6 @@ _FIEMAP_FLAG_SYNC: Final = 1
 _FIEMAP_EXTENT_ENCODED: Final = 8
 _FIEMAP_REQUEST: Final = struct.Struct("=QQI4xI4x")  # start, length, flags, number of extents
 _FIEMAP_EXTENT_FLAGS: Final = struct.Struct("=40xI12x")
-T = TypeVar("T")
 
 
 def is_out_of_space(error: OSError) -> bool:
@@ -378,7 +375,7 @@ class Space:
             self._volume.set_allocation(self._reserve_file, max(self._reserved_bytes - limits.RESERVE_PIECE_BYTES, 0))
             return True
 
-    def retry_with_reserve(self, write: Callable[[], T]) -> T:
+    def retry_with_reserve[T](self, write: Callable[[], T]) -> T:
         """Call ``write`` and return its result. Whenever it runs out of space, release a piece of the reserve and
         retry. Raise its error once the reserve is exhausted."""
         while True:

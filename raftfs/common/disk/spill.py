@@ -5,8 +5,6 @@ and disappears with its last block. Each block has a checksum in memory, because
 One slow client can keep the file alive for days, so unused blocks are overwritten: their data may have to be erased.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

@@ -4,8 +4,6 @@ mark (BOM). All user-written files, and such text on standard input, are read th
 Legacy code pages are rejected, because a wrong guess of the encoding would go unnoticed.
 """
 
-from __future__ import annotations
-
 import io
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads user-written TOML files, and names the look-alike characters that text from a web page or a chat brings."""
 
-from __future__ import annotations
-
 import tomllib
 import unicodedata
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Small per-user state files that persist between runs of a command."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sys

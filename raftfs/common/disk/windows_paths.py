@@ -4,13 +4,12 @@ A backslash separates names, names ignore case, and the shell expands neither ``
 read in two ways is rejected: a pattern that silently matches nothing would let ``sync --delete`` delete files.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
 import sys
 from typing import Final
+lazy import glob
 
 from raftfs.errors import InvalidPath, InvalidRequest
 
@@ -52,8 +51,6 @@ def expand_wildcards(word: str) -> list[str]:
     wildcards, they also match a leading dot, and ``*.*`` matches all names. Raises FileNotFoundError."""
     if not has_wildcards(word):
         return [word]
-    import glob
-
     drive, path = os.path.splitdrive(word)
     pattern = re.sub(r"(?<![^\\/])\*\.\*(?![^\\/])", "*", path).replace("[", "[[]")
     found = sorted(glob.glob(drive + pattern, include_hidden=True))

@@ -1,7 +1,5 @@
 """Counts a component's writes and probes its directories, so that a node notices when it cannot store data."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """A request's place in admission control."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Protocol

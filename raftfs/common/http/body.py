@@ -4,8 +4,6 @@ Up to BUFFERED_BODY_BYTES_MAX are buffered, so that the request can be retried o
 stream that can be read only once, with backpressure. A slow client's body counts as buffered only once it is complete.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable

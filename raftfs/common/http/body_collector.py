@@ -4,8 +4,6 @@ A connection waits only briefly for such a body, and only while memory is free. 
 client holds this memory for a moment, and nobody waits for it.
 """
 
-from __future__ import annotations
-
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.http11 import RequestHead
 from raftfs.common.workers import per_worker

@@ -4,8 +4,6 @@ The decoder is as strict as aiohttp's parser. A proxy that found another end of 
 request, so only CRLF ends a line, and no whitespace may surround a size.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, auto
 from typing import Final

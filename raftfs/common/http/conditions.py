@@ -4,8 +4,6 @@ Each protocol supplies its own ETags, decides whether to reject or ignore a malf
 Evaluate a condition on the version whose data is sent: another request may already see another version.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -81,7 +79,7 @@ def parse_http_date(text: str) -> datetime | None:
     """Parse a date in any of the three formats of HTTP. Return None if it is invalid."""
     try:
         date = parsedate_to_datetime(text)
-    except (ValueError, TypeError, IndexError, OverflowError):
+    except ValueError, TypeError, IndexError, OverflowError:
         return None
     return date if date.tzinfo is not None else date.replace(tzinfo=UTC)
 

@@ -1,7 +1,5 @@
 """Keeps one token from occupying all connections of a server with long transfers."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from raftfs.errors import Overloaded

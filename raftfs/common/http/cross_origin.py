@@ -5,8 +5,6 @@ the first server knows the host that the browser has used, so it decides. Such a
 a browser adds by itself. Unless its origin is allowed, it cannot write, and the browser hides the response.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, Protocol, runtime_checkable

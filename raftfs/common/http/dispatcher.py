@@ -4,8 +4,6 @@ An error before the first byte of the response becomes an RFC 9457 problem. Afte
 incomplete response is to close the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
@@ -279,7 +277,7 @@ def _are_framed_write_headers(headers: InternedHeaders, method: str) -> bool:
     return not competes and _are_fast_path_headers(headers, method)
 
 
-async def _stream_from_memory(data: bytes) -> AsyncGenerator[bytes, None]:
+async def _stream_from_memory(data: bytes) -> AsyncGenerator[bytes]:
     """Yield a long body in slices, and move it to the disk if its client is slow."""
     with closing(Spool()) as spool:
         spool.append(data)

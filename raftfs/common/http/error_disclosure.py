@@ -5,8 +5,6 @@ the error's class instead, so that no message, present or future, can reveal any
 the same.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

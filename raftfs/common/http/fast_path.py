@@ -6,8 +6,6 @@ only takes requests for which none of them has to wait. If anything goes wrong, 
 which resumes the attempt in progress.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, Protocol, TypeAlias, cast

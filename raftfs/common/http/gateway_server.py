@@ -1,7 +1,5 @@
 """The base class of gateway servers, which speak another protocol, such as S3 or WebDAV, on their own port."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The HTTP header names of the API, and the ETag format."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import quote
 

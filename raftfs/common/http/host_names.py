@@ -5,8 +5,6 @@ read and write; only the ``Host`` header distinguishes its requests. Servers wit
 name, because such a page has no token, and the certificate would not match its name.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The parser never rejects a request or guesses its meaning. It returns None for anything unusual, and aiohttp takes over.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from functools import lru_cache

@@ -1,8 +1,6 @@
 """Interned headers. Most clients send the same headers with every request, so the server caches recently parsed headers
 and shares one object among all requests with identical header bytes."""
 
-from __future__ import annotations
-
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from raftfs.common.redaction import Redacted

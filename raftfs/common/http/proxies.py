@@ -3,8 +3,6 @@
 Clients can forge proxy headers, so these headers are trusted only on requests from a configured proxy.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

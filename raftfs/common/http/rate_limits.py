@@ -1,7 +1,5 @@
 """Request rate limits per token and per IP address."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import Hashable

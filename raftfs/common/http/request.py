@@ -4,8 +4,6 @@ The path is taken verbatim from the request line and never normalised, so ``a/..
 unchanged and is rejected there, however its dots are encoded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -4,8 +4,6 @@ The problem for a write always states an outcome. If the error has none, the out
 status: 4xx, 503 and 507 mean not applied, and anything else means unknown.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from email.utils import formatdate
@@ -48,7 +46,7 @@ class Response:
 
     def __init__(
         self,
-        body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None] = b"",
+        body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart] = b"",
         *,
         status: int = 200,
         headers: Mapping[str, str] | None = None,

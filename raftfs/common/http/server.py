@@ -1,7 +1,5 @@
 """The HTTP server: listening, connection limits, idle timeouts and graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -1,16 +1,11 @@
 """One shared timer for all fast-path calls that are waiting for another server."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.common.contexts import fresh_context
-
-if TYPE_CHECKING:
-    from raftfs.common.http.fast_path import FastPathCall
-    from raftfs.common.net.overload import AdaptiveTimeout
+lazy from raftfs.common.http.fast_path import FastPathCall
+lazy from raftfs.common.net.overload import AdaptiveTimeout
 
 
 class SlowCallTimer:

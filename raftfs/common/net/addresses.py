@@ -1,7 +1,5 @@
 """Parsing and validation of server addresses (``host:port``) and URLs, and detection of loopback addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Memory buffers for whole chunks and files."""
 
-from __future__ import annotations
-
 import ctypes
 import io
 import mmap

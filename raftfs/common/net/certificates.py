@@ -4,8 +4,6 @@ Keys are EC P-256 and readable only by their owner. A certificate is replaced on
 key cannot be restored, and all of its certificates would have to be reissued.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import time
@@ -14,7 +12,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -30,7 +28,6 @@ from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE
 
 CA_NAME: Final = "ca"
 CA_SUBJECT: Final = "raftfs CA"
-Extension = TypeVar("Extension", bound=x509.ExtensionType)
 _VALID_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _VALID_SUBJECT = re.compile(r"[ -~]{1,64}")
 _DNS_LABEL = "[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?"
@@ -142,7 +139,7 @@ def read_issuers(cert: Path, ca: Path) -> list[Certificate]:
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError:
         return False
     return True
 
@@ -282,7 +279,9 @@ def _display_name(name: x509.Name) -> str:
     return str(common[0].value) if common else name.rfc4514_string()
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+def _find_extension[Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[Extension]
+) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

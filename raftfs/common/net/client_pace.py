@@ -1,7 +1,5 @@
 """Tells slow clients from fast ones. Only fast ones may keep a server waiting while they hold a shared resource."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The exceptions that msgspec raises for invalid input. Its documentation mentions only ``MsgspecError``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

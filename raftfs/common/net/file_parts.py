@@ -1,7 +1,5 @@
 """Parts of HTTP bodies that the kernel copies from a file or socket to a client, bypassing this process."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -98,7 +96,7 @@ class FilePart(LocalPart):
             step = os.sendfile(socket.fd, self._file.fd, self._start + sent, self._size - sent)
             if step == 0:
                 raise _truncated_file_error()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             raise
         except OSError:
             self._on_corruption()

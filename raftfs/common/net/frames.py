@@ -1,16 +1,13 @@
 """Length-prefixed frames on a stream: a 4-byte big-endian length, then the payload. Oversized frames are not read."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar, cast
+from typing import Final, cast
 
 from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.transports import close_once
 
-ResponseT = TypeVar("ResponseT")
 LENGTH: Final = struct.Struct(">I")
 SHORT_BYTES: Final = 64 * 1024
 
@@ -186,7 +183,7 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
 
-class PendingAnswers(Generic[ResponseT]):
+class PendingAnswers[ResponseT]:
     """The outstanding requests of one connection, keyed by request number, because responses arrive in any order."""
 
     def __init__(self) -> None:
@@ -218,7 +215,7 @@ class PendingAnswers(Generic[ResponseT]):
             self.resolve(number, error(detail))
 
 
-def resolve_future(future: asyncio.Future[ResponseT], result: ResponseT | Exception) -> None:
+def resolve_future[ResponseT](future: asyncio.Future[ResponseT], result: ResponseT | Exception) -> None:
     if future.done():
         return
     if isinstance(result, Exception):

@@ -4,8 +4,6 @@ The TLS listener uses the newest certificate for each handshake and limits concu
 would keep one TLS context forever, and let any number of silent connections wait for a handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -98,7 +96,7 @@ class TlsListener:
         for _ in range(max(1, self._handshakes_max // 4)):  # a handshake takes several iterations of the event loop
             try:
                 conn, address = sock.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:
                 if error.errno not in _OUT_OF_RESOURCES:
@@ -313,7 +311,7 @@ async def _peek_first_bytes(conn: socket.socket) -> bytes:
     while True:
         try:
             return conn.recv(_PEEK_BYTES, socket.MSG_PEEK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             pass
         readable = asyncio.Event()
         loop.add_reader(conn.fileno(), readable.set)

@@ -1,7 +1,5 @@
 """Keeps cancelled connections out of a server's error log."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Evidence that two processes run on the same machine. It only guides routing, and never grants access."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Adaptive timeouts, so that the clients of a busy server do not add to its load by repeating their requests."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ can observe progress. If both sides have negotiated ``paced``, the highest byte 
 kind 0 is a whole frame, as in ``raftfs.common.net.frames``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Diagnoses certificate files that OpenSSL rejects: which file is wrong, and what it contains instead."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -111,7 +109,7 @@ def _describe_certificate(certificate: x509.Certificate) -> str:
 def _is_ca(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return False
 
 
@@ -119,6 +117,6 @@ def is_signing_only_ca(certificate: x509.Certificate) -> bool:
     """Return True for a CA certificate that may only sign others, which TLS clients reject as a server certificate."""
     try:
         usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return False
     return _is_ca(certificate) and not (usage.digital_signature or usage.key_encipherment or usage.key_agreement)

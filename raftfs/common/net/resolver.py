@@ -5,8 +5,6 @@ continues if its caller gives up, and serves the next caller. Cached addresses a
 failing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -14,7 +12,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import CannotStartThread, NativeThread, native_reentrant_lock, unpatched
@@ -22,7 +20,6 @@ from raftfs.common.net.addresses import is_ip_address
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _CACHE_TTL_S: Final = 1.0
 _REFRESH_WAIT_S: Final = 0.1  # wait for a refresh before using cached addresses, unless the last one was slow
 _CACHED_NAMES_MAX: Final = 256
@@ -126,7 +123,7 @@ class Resolver:
             with suppress(RuntimeError):  # its loop is closed
                 waiter.get_loop().call_soon_threadsafe(waiter.set_result, None)
 
-    async def connect(self, host: str, attempt: Callable[[str], Awaitable[T]], timeout_s: float) -> T:
+    async def connect[T](self, host: str, attempt: Callable[[str], Awaitable[T]], timeout_s: float) -> T:
         """Call ``attempt`` with each address of a host until one succeeds, and return its result. ``timeout_s`` applies
         to each attempt, not to the lookup. Raises the last OSError, preferring any other to "connection refused"."""
         failure: OSError | None = None

@@ -1,7 +1,5 @@
 """A weighted semaphore, which bounds the bytes or requests that a server has in flight."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator

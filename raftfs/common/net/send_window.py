@@ -5,8 +5,6 @@ inserts *marks* into the stream, which the receiving process acknowledges. A rou
 indicates a queue, and the window shrinks until that queue is short. Sans-IO; all times are in seconds.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

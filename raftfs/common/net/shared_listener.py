@@ -5,8 +5,6 @@ A worker with more than the average therefore leaves a connection to the others,
 SO_REUSEPORT is no substitute: it assigns connections at random, even to a frozen worker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -92,7 +90,7 @@ class SharedListener:
         for _ in range(_ACCEPT_BATCH_MAX):
             try:
                 conn, address = sock.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:  # such as a lack of file descriptors; retrying at once would be a busy loop
                 log.error("cannot accept a connection: %s", error)

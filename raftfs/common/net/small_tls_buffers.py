@@ -4,8 +4,6 @@ The event loop's own TLS connections read 256 KiB at once, into two buffers that
 even a rejected one, such a connection holds about a megabyte. These hold a tenth of that, and take more CPU time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

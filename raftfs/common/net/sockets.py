@@ -4,8 +4,6 @@ Keepalive is set where connections are created, so that no caller has to: in ``b
 in ``KeepaliveConnector``, ``MultiplexedPool`` and the peer port for outgoing ones.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import suppress

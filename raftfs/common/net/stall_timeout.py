@@ -1,7 +1,5 @@
 """A timeout that counts only the time without progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

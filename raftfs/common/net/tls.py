@@ -6,8 +6,6 @@ disabled. Established connections are not verified again. If the new files are i
 context stays in use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging
@@ -20,12 +18,13 @@ from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from time import time
-from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from raftfs.common.net.tls_trial import Use, find_handshake_failure
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
+lazy from raftfs.common.net.certificates import read_issuers, read_own_chain
 
 log = logging.getLogger(__name__)
 
@@ -195,7 +194,7 @@ class _AlertCapturingSSLObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         try:
             super().do_handshake()
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise
         except ssl.SSLError as error:
             error.alert = self.outgoing.read()  # type: ignore[attr-defined]
@@ -375,16 +374,13 @@ def _diagnose_files(cert: Path | None, key: Path | None, ca: Path | None) -> str
     return diagnose_pem_files(cert, key, ca)
 
 
-_OwnFile = TypeVar("_OwnFile", bound=Path | None, covariant=True)
-
-
-class CertificateFiles(Protocol[_OwnFile]):
+class CertificateFiles[OwnFile: Path | None](Protocol):
     """A TLS section of the configuration. Only a client may lack its own certificate and key."""
 
     @property
-    def cert(self) -> _OwnFile: ...
+    def cert(self) -> OwnFile: ...
     @property
-    def key(self) -> _OwnFile: ...
+    def key(self) -> OwnFile: ...
     @property
     def ca(self) -> Path | None: ...
 
@@ -453,8 +449,6 @@ def dialing_credentials(files: CertificateFiles[Path | None]) -> Credentials:
 def _find_expiry(cert: Path, ca: Path | None) -> tuple[int, int]:
     """Return the earliest expiry in a certificate chain with its CA, and the time from which to warn. Raises
     ConfigError if clients would reject the chain."""
-    from raftfs.common.net.certificates import read_issuers, read_own_chain  # slow to import, so only on demand
-
     chain = read_own_chain(cert)
     if ca is not None:
         try:

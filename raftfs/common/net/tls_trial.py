@@ -1,7 +1,5 @@
 """Tries a certificate in a TLS handshake in memory, so that a server notices a bad one before its peers do."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from pathlib import Path

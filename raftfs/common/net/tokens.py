@@ -3,8 +3,6 @@
 A token consists of 32 random bytes. Servers store and show only its SHA-256 digest.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os
@@ -19,6 +17,7 @@ from typing import Final
 from raftfs.common.disk import text_files
 from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
+lazy from raftfs.common.disk.private_files import create_durably
 
 _TOKEN_PREFIX: Final = "raftfs_"  # lets secret scanners find tokens in repositories and logs
 _SECRET_BYTES: Final = 32
@@ -105,8 +104,6 @@ def make_key() -> str:
 def read_or_create_token(path: Path) -> str:
     """Return the token in a file, first creating the file with a new token and mode 0600 if it does not exist. Raises
     OSError, or ConfigError if the file is not text."""
-    from raftfs.common.disk.private_files import create_durably  # imported late, to keep the start of clients fast
-
     with suppress(FileExistsError):
         create_durably(path, redact(f"{make_token()}\n".encode()))
     return _read_token_file(path)

@@ -1,7 +1,5 @@
 """Closes asyncio transports safely."""
 
-from __future__ import annotations
-
 import asyncio
 
 

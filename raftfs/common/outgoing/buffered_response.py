@@ -1,7 +1,5 @@
 """Responses that arrive in one frame of a multiplexed connection."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Self
 

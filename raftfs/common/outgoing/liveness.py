@@ -8,8 +8,6 @@ A request may also be waiting for chunks that cross a slow link between members.
 the wait continues for as long as it does, because a retry would only send the same bytes again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from enum import IntEnum

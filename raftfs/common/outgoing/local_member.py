@@ -4,8 +4,6 @@ The evidence arrives with the regular queries of ``/v1/cluster/leader``. A wrong
 because the member authorizes each read and waits at its own read barrier.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

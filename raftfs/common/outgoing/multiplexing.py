@@ -4,8 +4,6 @@ A connection is opened in the background once a node has responded over HTTP. Re
 and also if they are large or the node is too old to support multiplexing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -312,7 +310,7 @@ class MultiplexedConnection:
         )
         try:
             request = _encode(framed)
-        except (UnicodeEncodeError, TypeError):  # invalid UTF-8 or a subclass of str, which HTTP rejects or accepts
+        except UnicodeEncodeError, TypeError:  # invalid UTF-8 or a subclass of str, which HTTP rejects or accepts
             return None
         if len(request) - (len(body) if is_long else 0) > limits.FRAMED_REQUEST_BYTES_MAX:
             return None

@@ -3,8 +3,6 @@
 aiohttp's ``trust_env`` would look them up in the default executor, and would bypass an ``https://`` proxy.
 """
 
-from __future__ import annotations
-
 from urllib.request import getproxies, proxy_bypass
 
 from aiohttp.helpers import netrc_from_env

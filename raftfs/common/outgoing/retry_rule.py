@@ -1,8 +1,6 @@
 """The retry policy of clients and frontends, as pure functions without a clock or network. ``classify_no_response`` and
 ``classify_response`` describe an attempt, and ``decide_retry`` chooses what happens next."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from enum import Enum
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Logs when a frontend or gateway starts to avoid a member, and when that member has recovered."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,19 +1,19 @@
 """aiohttp sessions for requests to nodes, and the errors and response helpers that all transports share."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 from weakref import WeakSet
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.client_middlewares import ClientHandlerType
+lazy from aiohttp.connector import Connection
+lazy from aiohttp.tracing import Trace
 
 from raftfs import limits
 from raftfs.common.net.file_parts import Descriptor, socket_of
@@ -21,13 +21,8 @@ from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.net.sockets import enable_keepalive
 from raftfs.common.net.tls import refused_by_server
 from raftfs.common.redaction import RedactedList
-
-if TYPE_CHECKING:
-    from aiohttp.connector import Connection
-    from aiohttp.tracing import Trace
-
-    from raftfs.common.outgoing.buffered_response import BufferedResponse
-    from raftfs.errors import RaftfsError
+lazy from raftfs.common.outgoing.buffered_response import BufferedResponse
+lazy from raftfs.errors import RaftfsError
 
 TlsSetting: TypeAlias = ssl.SSLContext | bool
 """An SSL context, or True to trust the system's CAs."""

@@ -4,8 +4,6 @@ The client sends its bytes only once, but a new leader needs those that had not 
 sent in parts, one request each, and the current part is retained: in memory, or on disk if the client is slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Named, resumable uploads. The cluster keeps the bytes received, so a retry sends only the rest, to any node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftfs.common.net.tokens import make_upload_name

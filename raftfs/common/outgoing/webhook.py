@@ -1,7 +1,5 @@
 """Posts events to a URL, with the headers and the signature of Standard Webhooks (standardwebhooks.com)."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

@@ -1,7 +1,5 @@
 """The value of the header ``protocol.headers.BUCKET_STAMP``, which nodes write and S3 gateways read."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final

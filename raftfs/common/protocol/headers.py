@@ -1,7 +1,5 @@
 """The headers that clients share with servers. ``raftfs cat`` imports this module, so it imports no library."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

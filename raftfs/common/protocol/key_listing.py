@@ -3,8 +3,6 @@
 The gateway requests it with an Accept header. Nodes of older releases ignore that header, and respond with JSON.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

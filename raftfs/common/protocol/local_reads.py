@@ -1,8 +1,6 @@
 """The interface between a gateway and the reader of a node's files (docs/design/local-reads.md). It is here
 because clients do not import the server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, get_args
 
@@ -21,7 +19,7 @@ FallbackReason: TypeAlias = Literal[
 """Why a read was sent to the leader instead. See the metric ``raftfs_local_reads_total``."""
 RESULTS: Final[tuple[str, ...]] = ("local", *get_args(FallbackReason))
 
-LocalStream: TypeAlias = Callable[[bool], AsyncGenerator[bytes | LocalPart, None]]
+LocalStream: TypeAlias = Callable[[bool], AsyncGenerator[bytes | LocalPart]]
 """Streams verified bytes, with ``LocalPart`` objects if its argument is True. Any step can raise ChunkUnavailable."""
 
 

@@ -1,7 +1,5 @@
 """The result of a read that finds nothing, with all that an S3 gateway needs to respond to it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

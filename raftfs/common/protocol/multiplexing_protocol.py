@@ -12,8 +12,6 @@ A ``CANCEL_METHOD`` request cancels the read with the same number. Older nodes r
 ignores their response. Losing the connection cancels all of its reads.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Final
 
 import msgspec

@@ -3,8 +3,6 @@
 They decide the results of log entries, so they are part of data format 8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

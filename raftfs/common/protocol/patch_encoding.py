@@ -1,7 +1,5 @@
 """The body of ``PUT /v1/uploads?source_upload=...``: a sequence of patches, each a header followed by its bytes."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import Final

@@ -1,8 +1,6 @@
 """The route table: paths, methods, permissions and delivery, shared by clients, servers, metrics and the audit log.
 Parameters and responses are declared with the handlers (``raftfs.server.api.protocol.operations``)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Enum

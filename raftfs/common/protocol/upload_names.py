@@ -12,8 +12,6 @@ An S3 multipart upload consists of several uploads, which are named after its id
 Gateways before 0.4.0 name the data ``s3b-ID-RANDOM``, unrelated to its record.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from typing import Final, NamedTuple, Self

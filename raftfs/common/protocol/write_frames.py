@@ -4,8 +4,6 @@ This saves the sender from encoding, and the leader from parsing, a different ta
 Every ``FramedWrite`` stands for one HTTP request, so a receiver can always convert it and use its slow path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """Limits that apply to all workers of a server together."""
 
-from __future__ import annotations
-
 from raftfs.common.workers.group import Gauge, current_worker, worker_count
 
 

@@ -1,7 +1,5 @@
 """Metric counters in shared memory, which any worker can read and which outlive the worker that increments them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

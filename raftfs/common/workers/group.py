@@ -1,7 +1,5 @@
 """The workers of one server, and this process's place among them."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator, Sequence

@@ -1,8 +1,6 @@
 """Arrays that a process shares with the children that it forks later. They start as zeros, and take memory only where
 they are written. An element is read and written in one instruction, so nobody sees half of a number."""
 
-from __future__ import annotations
-
 import mmap
 
 _NUMBER_BYTES = 8

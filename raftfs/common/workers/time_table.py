@@ -1,7 +1,5 @@
 """A table of one time per key in shared memory, for rate limits that count the requests of all workers."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final
 

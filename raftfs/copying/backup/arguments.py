@@ -1,7 +1,5 @@
 """Checks the arguments of the public functions, before these touch a file or the cluster."""
 
-from __future__ import annotations
-
 from raftfs.client.argument_types import wrong_type
 
 

@@ -1,7 +1,5 @@
 """The backup and restore features that the cluster supports and the client's permissions allow."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The paths that a backup has to read from the cluster, because they may differ from those in its base."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Creates online backups in a directory or a tar stream. ``backup_run`` reads the cluster."""
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Sequence

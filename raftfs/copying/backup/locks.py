@@ -1,8 +1,6 @@
 """Reads the object locks of one cluster and applies them to another, for backups and replication. Applying a lock
 never weakens the protection that a version already has."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import AsyncGenerator
@@ -19,7 +17,7 @@ from raftfs.models.object_lock import LockedVersion
 _TRANSIT_MS: Final = 1000  # a cluster rejects a retention that has ended by the time the request arrives
 
 
-async def iter_locked_versions(client: AsyncClient, path: str) -> AsyncGenerator[LockedVersion, None]:
+async def iter_locked_versions(client: AsyncClient, path: str) -> AsyncGenerator[LockedVersion]:
     """Yield the locked versions at or below a path, sorted by path and then oldest first."""
     cursor = None
     while True:

@@ -1,7 +1,5 @@
 """Protects a revision from pruning while it is backed up or compared."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

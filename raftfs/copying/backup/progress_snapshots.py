@@ -1,7 +1,5 @@
 """The snapshots that backups and restores create for their own use, and that no backup contains."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.common.net.tokens import HOLD_PREFIX

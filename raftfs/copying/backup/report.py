@@ -4,8 +4,6 @@ A job in which more steps follow the backup, such as an upload, defers the repor
 after the last step has succeeded.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket
@@ -83,7 +81,7 @@ async def send_report(client: AsyncClient, file: StrPath) -> None:
     data = await run_in_thread(require_local(file).read_bytes)
     try:
         report = msgspec.json.decode(data, type=_Report)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         raise InvalidRequest(f"{file} was not written by `raftfs backup create --defer-report FILE DEST`") from None
     cluster_id = (await Cluster(client).status()).cluster_id
     if report.cluster_id != cluster_id:

@@ -5,8 +5,6 @@ bucket that the cluster lacks (``BucketRestore``). Other paths, and these where 
 versions (``FileRestore``).
 """
 
-from __future__ import annotations
-
 import logging
 import shlex
 from collections.abc import Sequence

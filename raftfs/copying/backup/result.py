@@ -1,7 +1,5 @@
 """The results of a backup and of a restore."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftfs.common.revisions import StoreRevision

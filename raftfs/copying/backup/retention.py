@@ -1,7 +1,5 @@
 """Lists backups, applies a retention policy, and deletes expired backups and the data that only they reference."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import closing

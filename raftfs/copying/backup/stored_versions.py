@@ -1,7 +1,5 @@
 """Lists the versions in a backup and reads a single one, without a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass

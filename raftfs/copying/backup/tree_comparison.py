@@ -1,7 +1,5 @@
 """Compares a tree in a backup with a tree in a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -56,7 +54,7 @@ async def current_tree(client: AsyncClient) -> RemoteTree:
 
 async def pair_with_cluster(
     lines: Iterator[EntryLine], root: Root, cluster: RemoteTree
-) -> AsyncGenerator[BackupClusterPair, None]:
+) -> AsyncGenerator[BackupClusterPair]:
     """Pair the backup's entries at and below ``root.top`` with the cluster's at and below ``root.target``."""
     async with (
         aclosing(_relocate(lines, root)) as in_backup,
@@ -68,7 +66,7 @@ async def pair_with_cluster(
             yield BackupClusterPair(path, line, entry)
 
 
-async def _relocate(lines: Iterator[EntryLine], root: Root) -> AsyncGenerator[_RelocatedLine, None]:
+async def _relocate(lines: Iterator[EntryLine], root: Root) -> AsyncGenerator[_RelocatedLine]:
     for line in lines:
         path = root.relocate(line.path)
         if path is not None:

@@ -1,7 +1,5 @@
 """Verifies backups offline: reads all manifests and objects, and checks them against their digests."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing

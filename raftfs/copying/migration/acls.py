@@ -1,7 +1,5 @@
 """Reads the ACLs of the source's buckets and objects. raftfs can represent only ``private`` and ``public-read``."""
 
-from __future__ import annotations
-
 import json
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
@@ -57,7 +55,7 @@ def may_deny_reads(policy: bytes) -> bool:
             patterns = _as_list(statement.get("Action", "*"))  # with NotAction, it can be any
             if any(fnmatchcase("s3:getobject", str(pattern).lower()) for pattern in patterns):
                 return True
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return True
     return False
 

@@ -1,7 +1,5 @@
 """Compares the versions of one key at the source with those in the cluster."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftfs.common.buckets import NULL_ID

@@ -1,7 +1,5 @@
 """Decides what to write for each key, and passes it to the portable writer. A dry run only counts it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Keys that end in a slash, which are directories in raftfs, and empty directories, which S3 lists as such keys."""
 
-from __future__ import annotations
-
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
@@ -50,7 +48,7 @@ async def plan_directory_key(run: ImportRun, reader: ObjectReader, pair: KeyPair
     )
     try:
         entry = await run.target.stat(path, author=True)
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         return record
     record = replace(record, public=reader.with_skipped_acl(described, is_copy_public=entry.public).public)
     if (entry.metadata, entry.public, entry.modified_ms) == (metadata, record.public, record.modified_ms):

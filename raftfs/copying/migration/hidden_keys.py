@@ -4,8 +4,6 @@ No prefix or marker makes MinIO list such a key, but it serves it. So the names 
 versions come from MinIO's drives, and all else from S3. An object is a directory there with the file ``xl.meta``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import os
@@ -51,8 +49,8 @@ def check_drive(drive: Path, bucket: str) -> None:
 
 
 async def add_hidden_keys(
-    run: ImportRun, bucket: SourceBucket, listing: AsyncGenerator[list[ListedVersion], None]
-) -> AsyncGenerator[list[ListedVersion], None]:
+    run: ImportRun, bucket: SourceBucket, listing: AsyncGenerator[list[ListedVersion]]
+) -> AsyncGenerator[list[ListedVersion]]:
     """Merge the hidden keys into MinIO's listing. Raises OSError if a directory cannot be read."""
     async with aclosing(listing), aclosing(_list_hidden_keys(run, bucket)) as hidden_keys:
         hidden = await anext(hidden_keys, None)
@@ -67,7 +65,7 @@ async def add_hidden_keys(
             hidden = await anext(hidden_keys, None)
 
 
-async def _list_hidden_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
+async def _list_hidden_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion]]:
     keys = _search_drives(run.minio_drives, bucket.name)
     while batch := await to_thread(list[_HiddenKey], islice(keys, run.jobs)):
         lookups = [asyncio.ensure_future(_look_up(run, bucket, hidden)) for hidden in batch]

@@ -1,12 +1,10 @@
 """Reads MinIO's IAM export: a ZIP archive of JSON files with its policies, users, groups and service accounts."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 import zlib
 from datetime import datetime
-from typing import Annotated, Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
@@ -14,8 +12,6 @@ from raftfs import limits
 from raftfs.common.redaction import RedactedFields
 from raftfs.copying.migration.listing import malformed_response
 from raftfs.copying.migration.source import S3Source
-
-_Record = TypeVar("_Record")
 
 
 class SourceUser(RedactedFields, msgspec.Struct, rename="camel"):
@@ -83,7 +79,7 @@ async def read_export(source: S3Source) -> IamExport:
         raise malformed_response(f"it is not an IAM export: {error}") from None
 
 
-def _read_file(archive: zipfile.ZipFile, name: str, kind: type[_Record]) -> _Record:
+def _read_file[Record](archive: zipfile.ZipFile, name: str, kind: type[Record]) -> Record:
     entry = archive.getinfo(f"iam-assets/{name}.json")
     if entry.file_size > limits.IMPORT_RESPONSE_BYTES_MAX:
         raise malformed_response(f"{entry.filename} is too large")

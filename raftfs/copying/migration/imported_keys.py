@@ -7,8 +7,6 @@ The routes for users and service accounts check what an import may create, but t
 there with a placeholder, and a second request gives it the source's secret and the record together.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lists the buckets of the source, and the keys of a bucket with their versions and delete markers."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import AsyncGenerator, Mapping
@@ -60,7 +58,7 @@ async def list_buckets(source: S3Source) -> dict[str, int]:
 
 async def list_keys(
     source: S3Source, bucket: str, *, is_versioned: bool, prefix: str = ""
-) -> AsyncGenerator[list[ListedVersion], None]:
+) -> AsyncGenerator[list[ListedVersion]]:
     """Yield the versions of each key, oldest first. Raises SourceError."""
     unfinished = list[ListedVersion]()
     scope = {"prefix": prefix} if prefix else {}
@@ -178,7 +176,7 @@ def parse_time_ms(text: str) -> int:
     """Return an ISO 8601 time as milliseconds since the Unix epoch. Raises SourceError."""
     try:
         return max(0, (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise malformed_response(f"{text!r} is not a time") from None
 
 

@@ -5,8 +5,6 @@ sequence of MessagePack values: two format numbers, the number of versions, and 
 newest first. The first of these is its header, an array that begins with its ID, time, signature, type and flags.
 """
 
-from __future__ import annotations
-
 import io
 import uuid
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the attributes and the data of the source's versions, as portable records."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re
@@ -99,7 +97,7 @@ class ObjectReader:
         try:
             metadata = attributes.metadata_from_headers(headers) | _tags_as_metadata(version.tags)
             lock = self._parse_lock(headers)
-        except (S3Error, SourceError):
+        except S3Error, SourceError:
             return False
         return (
             attributes.user_metadata_and_tags(metadata) == attributes.user_metadata_and_tags(stored.metadata)

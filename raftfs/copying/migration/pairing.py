@@ -1,7 +1,5 @@
 """Pairs each key of the source with its history in the cluster, and reports the keys that cannot be paths."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import NamedTuple
@@ -25,7 +23,7 @@ class KeyPair(NamedTuple):
     present: KeyHistory
 
 
-async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyPair, None]:
+async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyPair]:
     """Join the two listings, which have the same order. Raises SourceError."""
     client = run.target
     root_length = len(bucket.path) + 1
@@ -69,14 +67,14 @@ def _is_later_in_tree(path: str, listed_path: str) -> bool:
     return path.split("/") > listed_path.split("/")
 
 
-def _list_all_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
+def _list_all_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion]]:
     if run.source.is_seaweedfs and bucket.is_versioned:
         return SeaweedfsListing(run.source, bucket.name).list_keys()
     keys = list_keys(run.source, bucket.name, is_versioned=bucket.is_versioned)
     return add_hidden_keys(run, bucket, keys) if run.minio_drives else keys
 
 
-async def _list_representable_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
+async def _list_representable_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion]]:
     files = list[str]()  # the existing keys with which the current key begins
     async with aclosing(_list_all_keys(run, bucket)) as keys:
         async for listed in keys:

@@ -1,7 +1,5 @@
 """Reduces a bucket policy to what raftfs can enforce, without ever granting more than the original."""
 
-from __future__ import annotations
-
 import json
 from fnmatch import fnmatchcase
 from typing import Any, Final
@@ -19,7 +17,7 @@ def supported_part(document: str, bucket: str) -> str | None:
         policy = json.loads(document)
         statements = sorted(_as_list(policy["Statement"]), key=canonical_text)
         denials = [statement for statement in statements if statement["Effect"] != "Allow"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     accepted = list[dict[str, Any]]()
     for action in _ACTIONS:
@@ -37,7 +35,7 @@ def _render_if_supported(policy: dict[str, Any], statements: list[Any], bucket: 
     document = json.dumps({**policy, "Statement": statements}, separators=(",", ":"))
     try:
         parse_policy(document, bucket)
-    except (MalformedPolicy, UnsupportedPolicy):
+    except MalformedPolicy, UnsupportedPolicy:
         return None
     return document
 

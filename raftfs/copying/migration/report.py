@@ -1,7 +1,5 @@
 """The options of one run of an import, and its results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One run of an import: for each bucket, its configuration and then its keys; finally, MinIO's users."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence

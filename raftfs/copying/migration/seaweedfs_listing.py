@@ -6,8 +6,6 @@ SeaweedFS fills a page in the order of its file tree, in which the versions of t
 affects only keys with which the marker begins, and those are requested separately.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
@@ -29,7 +27,7 @@ class SeaweedfsListing:
         self._bucket = bucket
         self._page_size = page_size
 
-    async def list_keys(self, prefix: str = "") -> AsyncGenerator[list[ListedVersion], None]:
+    async def list_keys(self, prefix: str = "") -> AsyncGenerator[list[ListedVersion]]:
         """Yield the versions of each key in a directory's tree, oldest first. Raises SourceError."""
         page = await self._read({"prefix": prefix})
         if page.next_cursor is None:
@@ -45,7 +43,7 @@ class SeaweedfsListing:
                     async for versions in keys:
                         yield versions
 
-    async def _list_directory(self, prefix: str) -> AsyncGenerator[str | list[ListedVersion], None]:
+    async def _list_directory(self, prefix: str) -> AsyncGenerator[str | list[ListedVersion]]:
         """Yield the prefix of each subdirectory, and the versions of each key."""
         marker = ""
         while True:

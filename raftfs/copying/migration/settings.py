@@ -1,7 +1,5 @@
 """Reads the configuration of a bucket at the source, with the gateway's parsers, and reports what raftfs lacks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -261,7 +259,7 @@ class _SettingsReader:
         try:
             quota = json.loads(response.body)
             return int(quota.get("size") or quota.get("quota") or 0) or None
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             raise malformed_response("it is not a quota") from None
 
     async def _read_access(self) -> None:

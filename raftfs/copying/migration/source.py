@@ -4,8 +4,6 @@ This does not use boto3, unlike replication to a bucket: boto3 spends about 3 ms
 limit an import to 300 objects per second, and it hides MinIO's extensions and the XML that the gateway can parse.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Mapping
@@ -139,7 +137,7 @@ class S3Source:
 
     async def stream(
         self, path: str, query: Mapping[str, str], etag: str, size: int, offset: int = 0
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield the bytes of an object that has this ETag and size. After an interruption, continue where it was."""
         failures = 0
         while offset < size:

@@ -4,8 +4,6 @@ The bucket's metadata has a receipt: a digest of the source's URL, and of each s
 without it belongs to someone else, and a setting that differs from it was changed in raftfs. Both are left alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Collection

@@ -5,8 +5,6 @@ A user gets only policies that mean the same in raftfs, and a service account on
 source. Neither may reach a path that was not imported, although ``arn:aws:s3:::*`` stands for all paths.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Awaitable, Callable, Sequence

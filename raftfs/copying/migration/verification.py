@@ -1,7 +1,5 @@
 """Compares the versions of a key with their copies, reading all data on both sides."""
 
-from __future__ import annotations
-
 from blake3 import blake3
 
 from raftfs import errors

@@ -4,8 +4,6 @@
 with clusters.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -67,7 +65,7 @@ def decode_configuration(data: bytes, omissions: Omissions) -> Configuration:
     Raises CorruptData if the data is not a document."""
     try:
         fields = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise CorruptData("the configuration is not valid JSON") from None
     if not isinstance(fields, dict):
         raise CorruptData("the configuration is not a JSON object")

@@ -1,7 +1,5 @@
 """Reads the configuration of a cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from typing import NamedTuple
@@ -55,7 +53,7 @@ class ConfigurationPoller:
         """Like ``read_configuration``. The counters and the times of last use may be out of date."""
         try:
             self._last = await self._export()
-        except (Forbidden, NoSuchRoute, UpgradeUnfinished):
+        except Forbidden, NoSuchRoute, UpgradeUnfinished:
             return await self._fallback.read(self._sections, omissions, self._unrequested_reason)
         omissions.extend(self._last.omissions)
         return self._last.configuration

@@ -4,8 +4,6 @@ What the cluster rejects is reported as an omission. Errors that concern the who
 StorageFull, are raised.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress

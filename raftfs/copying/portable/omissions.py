@@ -1,7 +1,5 @@
 """Counts what a backup, a restore, a replicator or an import has left out, so that nothing is skipped silently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

@@ -4,8 +4,6 @@ format 6, through an older frontend, and with a token for only a part of the tre
 These routes show no owners, authors, share links or personal keys, and cannot set times of creation.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
@@ -223,7 +221,7 @@ class OrdinaryRouteReader:
     async def _is_file(self, path: str) -> bool:
         try:
             return (await self._client.stat(path)).type == "file"
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return False
 
     async def _read_snapshots(self) -> list[models.SnapshotRecord]:

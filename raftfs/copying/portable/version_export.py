@@ -1,7 +1,5 @@
 """Reads the versions and delete markers of a cluster. Requires data format 6 and permission to read the paths."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing, suppress
 from typing import Final
@@ -82,7 +80,7 @@ async def export_versions(
     all_files: bool = False,
     chunks: bool = False,
     data_since: int | None = None,
-) -> AsyncGenerator[KeyHistory, None]:
+) -> AsyncGenerator[KeyHistory]:
     """Yield the histories at and below ``path``, which need not exist, in the byte order of their paths (S3's order).
 
     A history has the current file, and the noncurrent versions and markers that S3 lists or that are kept or locked.
@@ -138,7 +136,7 @@ async def read_histories(
 
 async def pair_histories(
     left: AsyncIterator[KeyHistory], right: AsyncIterator[KeyHistory]
-) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
     """Join two exports by path. The side that lacks a path gets an empty history."""
     one = await anext(left, None)
     other = await anext(right, None)
@@ -222,7 +220,7 @@ def split_for_urls(paths: Sequence[str], other_bytes: int = 0) -> Iterator[list[
         yield group
 
 
-async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGenerator[KeyHistory, None]:
+async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGenerator[KeyHistory]:
     entries = list[_Entry]()  # of one path, newest first
     truncated = set[str]()
     page = await _fetch_page(client, query)

@@ -1,7 +1,5 @@
 """Translates the steps of ``version_plan`` into the operations of a transaction."""
 
-from __future__ import annotations
-
 from raftfs.client import Transaction
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.common.disk.file_attributes import CTIME

@@ -1,7 +1,5 @@
 """Compares the history that a path should have with the one that a cluster has, and decides what to change next."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Writes the histories of paths into a cluster, with their original IDs, times, ETags, authors and locks."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The description of files, their versions and directories, without the revisions and inodes of any cluster."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -1,8 +1,6 @@
 """Builds the errors with which replication rejects a request. Each message suggests commands that resolve the problem,
 ready to run apart from credentials. ``tests/copying/replication/test_advice.py`` runs all of them."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from typing import NamedTuple, Self

@@ -1,7 +1,5 @@
 """Bandwidth limits for replication, which may depend on the time of day."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ from the source. An event starts a new batch if it has to read a part of the tar
 replaces a version that the batch creates, which would then be missing from the target's history.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain

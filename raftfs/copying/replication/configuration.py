@@ -3,8 +3,6 @@
 Bucket settings are not copied here: they are the metadata of directories, and arrive with the files.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress

@@ -1,8 +1,6 @@
 """Attaches a standby to a source: creates its marker, verifies it before each run, and changes the paths or source.
 Nothing here deletes a file unless a snapshot preserves it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from contextlib import aclosing

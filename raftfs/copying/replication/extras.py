@@ -3,8 +3,6 @@
 Files, versions, locks, snapshots, bucket settings, history policies and lifecycle rules are always replicated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

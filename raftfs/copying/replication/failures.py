@@ -4,8 +4,6 @@ An entry means that the target may differ from the source at and below its path,
 the list is full, entries are merged into their common directory, which bounds its size without losing a file.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import Counter

@@ -1,8 +1,6 @@
 """The source's change feed. After a recovery, the source may have lost changes and reused their revision numbers, so
 before each connection the replicator checks that the source still has the history up to the replicator's position."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
@@ -61,7 +59,7 @@ async def has_marker_revision(cluster: AsyncClient, marker: Marker) -> bool:
 
 async def events_after(
     source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
-) -> AsyncGenerator[list[WatchEvent], None]:
+) -> AsyncGenerator[list[WatchEvent]]:
     """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
     while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
     while True:
@@ -76,7 +74,7 @@ async def events_after(
         await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
 
-async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision) -> AsyncGenerator[WatchEvent, None]:
+async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision) -> AsyncGenerator[WatchEvent]:
     """Yield the events after the marker's revision, up to ``goal``. Raises the errors of ``events_after``."""
     async with aclosing(
         events_after(source, marker.revision or StoreRevision(0), marker.time_ms, marker.timeline)
@@ -90,8 +88,8 @@ async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision)
 
 
 async def read_ahead(
-    stream: AsyncGenerator[list[WatchEvent], None], has_other_work: Callable[[], bool] = lambda: False
-) -> AsyncGenerator[list[WatchEvent], None]:
+    stream: AsyncGenerator[list[WatchEvent]], has_other_work: Callable[[], bool] = lambda: False
+) -> AsyncGenerator[list[WatchEvent]]:
     """Read ``stream`` in the background, and yield as one list all events that arrived while the caller was busy. Do
     not wait for events while the caller ``has_other_work``."""
     waiting, changes = list[WatchEvent](), 0

@@ -1,7 +1,5 @@
 """Frees space on a full standby cluster, using only requests that need no free space."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Final
 

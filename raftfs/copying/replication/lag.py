@@ -1,7 +1,5 @@
 """Measures the replication lag from the changes that the target lacks, and reports it to both clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

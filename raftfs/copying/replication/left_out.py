@@ -1,7 +1,5 @@
 """Reports what a standby lacks apart from files. It needs only the standby, so it works when the source is lost."""
 
-from __future__ import annotations
-
 from raftfs.copying.portable.omissions import Omission, Omissions
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.models.replication import FollowStatus, LeftOut

@@ -1,8 +1,6 @@
 """Copies the object locks of versions where ``history`` cannot: if a cluster or frontend predates data format 6, or if
 only a part of a directory with object lock is replicated. Versions are matched by path, time and size."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -175,7 +173,7 @@ class ObjectLockMatcher:
         return [await target.client.stat(path, revision=shown)]
 
 
-async def _group_by_path(client: AsyncClient, top: str) -> AsyncGenerator[list[LockedVersion], None]:
+async def _group_by_path(client: AsyncClient, top: str) -> AsyncGenerator[list[LockedVersion]]:
     group: list[LockedVersion] = []
     async with aclosing(iter_locked_versions(client, top)) as versions:
         async for version in versions:

@@ -1,7 +1,5 @@
 """The operations on a source and its standby: replication, promotion (failover), failback and switchover."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
@@ -224,7 +222,7 @@ async def _attempt_promotion(standby: Standby) -> None:
         progress = standby.progress.model_copy(update={"promoted_with": digests})
     try:
         await standby.commit(marker, progress=progress)
-    except (StorageFull, TooLarge):  # without the digests, a failback merges less and reports more
+    except StorageFull, TooLarge:  # without the digests, a failback merges less and reports more
         await standby.commit(marker)
     if standby.status.is_hidden:
         await standby.reload_and_verify_marker()

@@ -1,7 +1,5 @@
 """The replicator between two clusters. It compares the trees if necessary, then applies each change of the source."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -1,12 +1,10 @@
 """Keeps a replicator running: waits for the lease, and retries after transient errors."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -24,14 +22,13 @@ from raftfs.errors import (
 )
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 REPLICATOR_LEASE: Final = "/.raftfs-follow"
 _RETRY_DELAY_S: Final = 1.0  # after a transient error, and between attempts to acquire the lease
 _REPEAT_LOG_S: Final = 60.0  # a persistent error is logged again after this interval
 
 
-async def retry_until_result(attempt: Callable[[], Awaitable[T | None]]) -> T:
+async def retry_until_result[T](attempt: Callable[[], Awaitable[T | None]]) -> T:
     """Call ``attempt`` until it returns something other than None. Errors that are not transient are raised."""
     logged_code, logged_s, time_s = "", 0.0, asyncio.get_running_loop().time
     while True:

@@ -1,8 +1,6 @@
 """Snapshot replication: the standby gets a snapshot with the same name and files, at one of its own revisions.
 Snapshots are listed after each group of events, so a batch can end at any snapshot taken between those events."""
 
-from __future__ import annotations
-
 import logging
 import re
 import time

@@ -4,8 +4,6 @@ The source's identity and timeline normally decide this. Markers from older rele
 The source must then have the marker's event with the same timestamp, or a file that the target has replicated.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from typing import Final
@@ -70,7 +68,7 @@ async def verify_source(
     return completed
 
 
-async def walk_files(tree: RemoteTree, roots: Sequence[str]) -> AsyncGenerator[TreeEntry, None]:
+async def walk_files(tree: RemoteTree, roots: Sequence[str]) -> AsyncGenerator[TreeEntry]:
     for root in roots:
         async with aclosing(tree.entries(root)) as entries:
             async for entry in entries:

@@ -1,8 +1,6 @@
 """The replicator's handle on a standby cluster. Every transaction replaces the standby marker with a compare-and-set,
 so only one of two concurrent replicators or repeated attempts can apply a change."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Sequence
 from typing import Final, Self

@@ -1,8 +1,6 @@
 """Remembers the chunks that a replicator could not read. A client retries such a read until its deadline, as a replica
 may come back. After the first failure, the replicator uses a shorter timeout, so as not to wait that long per file."""
 
-from __future__ import annotations
-
 from typing import Final
 from weakref import WeakKeyDictionary
 

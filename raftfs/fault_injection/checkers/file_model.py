@@ -3,8 +3,6 @@
 A state is a frozenset of (path, value) pairs, one for each existing file. All directories exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

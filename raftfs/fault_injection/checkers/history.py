@@ -5,8 +5,6 @@ take effect at any time after it began, or never. A write that was rejected with
 omitted, so a later read of its value is an error. History files hold one JSON operation per line.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from pathlib import Path

@@ -5,8 +5,6 @@ machine safety. The guarantee to clients is checked too: every node applies an a
 after all commands that were acknowledged before it was proposed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 

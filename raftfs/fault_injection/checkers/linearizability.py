@@ -16,12 +16,10 @@ Three rules keep the set of configurations small without changing the verdict:
   values appear in no result.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftfs.fault_injection.checkers import file_model
 from raftfs.fault_injection.checkers.history import Operation
@@ -31,8 +29,7 @@ CONFIGURATIONS_MAX: Final = 300_000
 
 _DISPLAYED_ITEMS_MAX: Final = 12
 
-S = TypeVar("S", bound=Hashable)
-Step = Callable[[S, Any], tuple[S, str]]
+type Step[S] = Callable[[S, Any], tuple[S, str]]
 
 
 class Undecided(Exception):
@@ -121,7 +118,7 @@ def _operation_revision(operation: Operation) -> int:
     return operation.revision
 
 
-def search(
+def search[S: Hashable](
     history: Sequence[Operation], step: Step[S], initial: S, *, configurations_max: int = CONFIGURATIONS_MAX
 ) -> Violation | None:
     """Check a history against the model ``step``. Return None if it is linearizable. May raise ``Undecided``."""
@@ -141,7 +138,7 @@ def _sorted_start_and_end_events(history: Sequence[Operation]) -> list[tuple[boo
     return [(is_end, history[number]) for _, is_end, number in sorted([*begins, *ends])]
 
 
-class _LinearizationSearch(Generic[S]):
+class _LinearizationSearch[S: Hashable]:
     """The search state: all possible configurations at one moment.
 
     A configuration is a model state and two bit masks of the pending operations that have taken effect: one for
@@ -224,7 +221,7 @@ def _format_model_state(state: object) -> str:
     return str(state)
 
 
-class _ConfigurationSet(Generic[S]):
+class _ConfigurationSet[S: Hashable]:
     """A set of search configurations that drops any that only adds unknown-outcome operations to another one."""
 
     def __init__(self) -> None:

@@ -1,8 +1,6 @@
 """Several nodes in one process, for tests of the API, the frontend and the client. HTTP servers, services, state
 machines and chunk stores are real; the in-memory log of :mod:`raftfs.fault_injection.in_memory.fakes` replaces Raft."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path

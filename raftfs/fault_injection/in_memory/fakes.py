@@ -5,14 +5,11 @@
 lost. Nothing is durable, and there are no elections: the test chooses the leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from raftfs.common.disk.fsync import Kernel
 from raftfs.common.disk.space import Volume
@@ -25,8 +22,6 @@ from raftfs.server.service.caller import CallerScope
 from raftfs.server.service.context import Buffer, Clock, PeerRequestHandler
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Result
-
-T = TypeVar("T")
 
 
 class ManualClock:
@@ -345,7 +340,7 @@ class FakeConsensus:
     def propose_nowait(self, command: bytes, *, timeout_s: float, weight: int = 0) -> asyncio.Future[Result]:
         return asyncio.ensure_future(self.propose(command, timeout_s=timeout_s))
 
-    async def run_between_entries(self, work: Callable[[StateMachine], T]) -> T:
+    async def run_between_entries[T](self, work: Callable[[StateMachine], T]) -> T:
         await asyncio.sleep(0)
         return work(self._log.machines[self._me])
 

@@ -5,13 +5,9 @@ like TCP connections: messages arrive in order, and none is lost until the conne
 in flight. A test can also delay a link, or duplicate a message as an on-path attacker could.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final, Generic, TypeVar
-
-Message = TypeVar("Message")
+from typing import Final
 
 DELIVERIES_MAX: Final = 1_000_000  # more deliveries in one drain indicate an endless exchange of messages
 
@@ -38,7 +34,7 @@ class VirtualClock:
         self.now_s += seconds
 
 
-class VirtualNetwork(Generic[Message]):
+class VirtualNetwork[Message]:
     """Directed links between named nodes, each of which delivers messages in order.
 
     ``deliver(source, target, message)`` passes a message to its target. ``on_link_change(node, peer, up)`` notifies a

@@ -7,8 +7,6 @@ A run must never touch an address, process, mount or namespace that is not its o
 be reported as clean if too little happened to support a verdict.
 """
 
-from __future__ import annotations
-
 from raftfs.fault_injection.nemesis.run import Options, run
 from raftfs.fault_injection.nemesis.trial import Report
 

@@ -1,7 +1,5 @@
 """``python -m raftfs.fault_injection.nemesis`` runs ``raftfs-nemesis``."""
 
-from __future__ import annotations
-
 import sys
 
 from raftfs.fault_injection.nemesis.command import main

@@ -1,7 +1,5 @@
 """Self-verifying file contents: each body identifies the write that produced it and carries its own checksum."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from dataclasses import dataclass

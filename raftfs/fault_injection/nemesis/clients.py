@@ -4,8 +4,6 @@ A work directory holds either one file (read, write, compare-and-swap, create, d
 and listed. Work directories are rotated to keep each part of the history short enough for the checker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -4,8 +4,6 @@ The offset in seconds, such as ``+3600``, is read from a file on every time quer
 when a real machine's clock is stepped, and files keep their real timestamps.
 """
 
-from __future__ import annotations
-
 import email.utils
 import time
 from collections.abc import Mapping

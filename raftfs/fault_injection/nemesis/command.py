@@ -3,8 +3,6 @@
 Exit codes: 0 clean; 1 a guarantee was violated, or too little happened for a verdict; 2 cannot run here; 3 undecided.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import secrets

@@ -1,7 +1,5 @@
 """The certificates and the root token of a run with TLS and access control."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final

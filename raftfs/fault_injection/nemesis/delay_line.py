@@ -4,8 +4,6 @@ Each host has a TUN device. A packet routed into it is queued for the configured
 receiver's device, where it arrives like any other packet.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import heapq

@@ -4,8 +4,6 @@ No client of the workload can resume an upload, so none may remain. Reference co
 only if a file or an old version uses it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The implementation of each fault kind: how it is injected and how it is healed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

@@ -1,7 +1,5 @@
 """Sends some of a client's writes as write frames, which is how the library, mounts and gateways send theirs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping, Sequence

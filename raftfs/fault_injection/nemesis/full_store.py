@@ -3,8 +3,6 @@
 The disks keep their size until reads, deletions and writes work again, so the space can only come from the deletions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -5,8 +5,6 @@ overloaded machine loses leases too. A loss therefore counts only if the other n
 if it happens again with the same fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -4,8 +4,6 @@ Every resource has the run's id (six hexadecimal digits) in its name, so that a 
 has a directory, such as ``/run/raftfs-nemesis/ID``, with its mounts and a lock that its process holds while alive.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -4,8 +4,6 @@ Only one membership or placement change runs at a time. If a second member lost 
 data could be lost permanently, which raftfs does not guarantee to survive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
@@ -181,5 +179,5 @@ class MembershipFaults:
                 session.request(method, url, json=body, headers=headers, ssl=self._servers.tls) as response,
             ):
                 return response.status
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return None

@@ -1,7 +1,5 @@
 """Totals of the nodes' counters, which show that a run has exercised a feature."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

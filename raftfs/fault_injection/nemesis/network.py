@@ -5,8 +5,6 @@ nftables drops packets in the receiver's namespace, so connections stay half-ope
 token bucket filter of ``tc`` limits bandwidth, and ``delay_line`` adds latency.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import threading

@@ -1,7 +1,5 @@
 """Polls the servers for leadership and readiness, and checks Raft's safety properties from outside."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
@@ -148,14 +146,14 @@ class ClusterObserver:
                     return None
                 value: dict[str, Any] = await response.json()
                 return value
-        except (aiohttp.ClientError, TimeoutError, ValueError):
+        except aiohttp.ClientError, TimeoutError, ValueError:
             return None
 
     async def is_ready(self, name: str) -> bool:
         try:
             async with self._session.get(f"{self._servers.urls[name]}/readyz", ssl=self._servers.tls) as response:
                 return response.status == 200
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return False
 
     async def has_expected_clock_offset(self, node: str) -> bool | None:
@@ -167,7 +165,7 @@ class ClusterObserver:
             async with self._session.get(f"{self._servers.urls[node]}/livez", ssl=self._servers.tls) as response:
                 if ahead_s == self._servers.clock_offset_s(node):
                     return date_header_matches_offset(response.headers, ahead_s)
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             pass
         return None
 

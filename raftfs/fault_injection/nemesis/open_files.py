@@ -1,7 +1,5 @@
 """A client that writes through the library's file objects, slowly enough for faults to strike while they are open."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """A single client operation: its request, its retries through other servers, and its result or unknown outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import dataclasses
@@ -202,7 +200,7 @@ class RecordingClient:
             ):
                 body = await response.read()
                 return self._classify_response(call, response, body, server)
-        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError):
+        except aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError:
             self._results.responses["no connection"] += 1
             return _AttemptOutcome(None, None, maybe_applied=False, note="no-connection")
         except (aiohttp.ClientError, TimeoutError, OSError) as error:

@@ -3,8 +3,6 @@
 Backfill soon hides a replica that was acknowledged but never stored, so the clients' history would not reveal it.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from typing import Final

@@ -1,7 +1,5 @@
 """One nemesis run: start a cluster, run the workload during faults, heal all faults, and check the results."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import shutil

@@ -1,7 +1,5 @@
 """Reads through the S3 gateways, which read the files of the node beside them, and the count of those local reads."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
@@ -57,7 +55,7 @@ class S3Reader:
                 self._session.request(method, url + target, headers=headers) as response,
             ):
                 result = _parse_response(path, response, await response.read())
-        except (aiohttp.ClientError, TimeoutError, OSError):
+        except aiohttp.ClientError, TimeoutError, OSError:
             result = None
         end = time.monotonic()
         if isinstance(result, bodies.CorruptBody):

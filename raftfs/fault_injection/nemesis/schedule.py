@@ -1,7 +1,5 @@
 """The fault schedule of a run. It is generated from a seed in advance, so that it can be inspected and repeated."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ An S3 gateway shares the namespace of the node whose files it reads, and keeps r
 A server that exits unexpectedly is recorded and restarted, as a supervisor would do.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import re

@@ -1,7 +1,5 @@
 """The flow shared by nemesis and power cut runs: start servers, run the workload during faults, heal, and check."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Controls a disk whose power can be cut: its mount point, and one file system process per power cycle."""
 
-from __future__ import annotations
-
 import ctypes.util
 import importlib.util
 import json

@@ -14,8 +14,6 @@ the unsynced changes may have reached the disk:
 All choices come from a ``random.Random``. Objects are not thread-safe.
 """
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

@@ -13,8 +13,6 @@ Writes reach this file system immediately. Only memory-mapped data stays in the 
 kernel writes it back before it sends the sync request.
 """
 
-from __future__ import annotations
-
 import ctypes.util
 import errno
 import json

@@ -1,7 +1,5 @@
 """One power cut run: rounds in which the power is cut while clients work, followed by a check of their results."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -108,7 +106,7 @@ def _read_stored_term(tree: Path) -> int:
         try:
             shutil.copyfile(tree / "data" / "journal" / "term", copy)
             file = TermFile(copy, may_create=False)
-        except (FileNotFoundError, CorruptData):
+        except FileNotFoundError, CorruptData:
             return -1
         file.close()
         return file.term

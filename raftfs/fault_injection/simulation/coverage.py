@@ -1,7 +1,5 @@
 """The kinds of simulated events. ``Report.seen`` counts them, so that a test can check that every kind occurs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final

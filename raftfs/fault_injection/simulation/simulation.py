@@ -1,7 +1,5 @@
 """One simulation run: build a cluster with clients, inject faults, let the cluster recover, and check the results."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import hashlib
@@ -422,7 +420,7 @@ class Simulation:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
         return [self._create_client(kind, name, large if kind is UploadingClient else paths) for name, kind in kinds]
 
-    def _create_client(self, kind: type[shortage.Client], name: str, paths: list[str]) -> shortage.Client:
+    def _create_client[Client: SimClient](self, kind: type[Client], name: str, paths: list[str]) -> Client:
         rng = random.Random(f"raftfs {name} {self.seed}")
         return kind(name, self._loop, self._nodes, self._oracle, self._client_net, rng, self._trace, paths)
 

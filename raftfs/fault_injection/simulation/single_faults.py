@@ -3,8 +3,6 @@
 With virtual time and no other faults, the correct reaction and its timing are known exactly.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Sequence

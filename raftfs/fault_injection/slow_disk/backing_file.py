@@ -4,8 +4,6 @@ It speaks the kernel's protocol (``linux/fuse.h``) itself. The high-level API of
 needs a thread for each pending request, and those would limit the depth of the queue.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

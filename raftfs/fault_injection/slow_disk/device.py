@@ -4,8 +4,6 @@ Each line of standard input is a JSON object with the settings to change, and th
 end of the input, the process removes all that it has created, so nothing remains even if its owner is killed.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Controls a slow disk, which the process in ``device`` provides."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

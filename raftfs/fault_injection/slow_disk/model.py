@@ -1,7 +1,5 @@
 """Decides in which order a modelled disk serves requests, and how long each takes. It does no I/O."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from dataclasses import astuple, dataclass, replace

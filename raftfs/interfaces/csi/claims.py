@@ -1,7 +1,5 @@
 """Checks a PersistentVolumeClaim and its StorageClass, and describes the PersistentVolume that they ask for."""
 
-from __future__ import annotations
-
 import math
 import re
 import stat

@@ -4,8 +4,6 @@ The chart's setup Job registers a token for each entry of ``csi.existingDirector
 what is allowed, so the store enforces the same list as the node plugin. The provisioner has no part in such volumes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import uuid

@@ -1,7 +1,5 @@
 """A small client for the Kubernetes API. Objects are plain JSON, and are addressed by their URL paths."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -206,5 +204,5 @@ class Kubernetes:
 def _error_message(body: str) -> str:
     try:
         return str(json.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return body[:200]

@@ -3,8 +3,6 @@
 The lease is held only while there is work. Without it, a provisioner can still report that the store is unavailable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -5,8 +5,6 @@ the claim until its PersistentVolume exists, and the PersistentVolume until the 
 ever deleted because of an object that asks for it, never because an object is missing.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -7,8 +7,6 @@
 A record is outside its volume, so that no pod can change it. It is deleted with the volume, and found in the trash.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Mapping

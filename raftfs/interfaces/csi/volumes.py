@@ -4,8 +4,6 @@ The endpoints and the root directory are options of the driver, so the author of
 server that receives the token, and can choose a path only as ``existing_directories`` allows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Receives a download into buffers of a fixed size, without intermediate copies where the connection allows it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator
@@ -16,7 +14,7 @@ from raftfs.errors import BadAnswer
 _COPIED_BLOCKS_MAX: Final = 3  # reading from the socket directly ends the connection, which only longer downloads repay
 
 
-async def receive_blocks(download: Download, block_bytes: int) -> AsyncGenerator[memoryview, None]:
+async def receive_blocks(download: Download, block_bytes: int) -> AsyncGenerator[memoryview]:
     """Yield the data in blocks of ``block_bytes``; the last one may be shorter. Raises like ``Download.chunks``."""
     left, filled = download.stop - download.start, 0
     block = new_buffer(min(left, block_bytes))

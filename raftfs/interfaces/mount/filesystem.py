@@ -1,7 +1,5 @@
 """Maps each FUSE request to its handler, and saves outstanding changes in the background and on unmount."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Byte-range locks on one file, with POSIX semantics."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple, TypeAlias
 
 LockType: TypeAlias = Literal["read", "write", "none"]

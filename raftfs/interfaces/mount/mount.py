@@ -1,7 +1,5 @@
 """Mounts a directory of the store on this machine for the duration of an ``async with`` block."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """The mount's client: ``AsyncClient`` plus the requests that only mounts send."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -205,7 +203,7 @@ class MountClient(AsyncClient):
                     return await self._transport.send(request, consume)
                 self.has_fast_lookups = False
             entry = await self.read_entry(path, is_directory=path == paths.ROOT)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return LookupResult(None, self.pinned_revision)
         return LookupResult(entry, entry.revision)
 
@@ -255,7 +253,7 @@ class MountClient(AsyncClient):
 
     async def read_blocks(
         self, observed: EntryAtRevision, start: int, stop: int, block_bytes: int
-    ) -> AsyncGenerator[memoryview, None]:
+    ) -> AsyncGenerator[memoryview]:
         """Like ``read_version``, but yield the range in blocks as they arrive. Use ``aclosing`` to stop early."""
         async with (
             _download_version(self._download_transport, observed, start, stop) as download,

@@ -12,8 +12,6 @@ lease of its database's locks (``FileLockManager.lease_for_deferred_journal``) o
 Until a file is saved, it has an inode number chosen by the mount, which it keeps until the kernel forgets the file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -131,7 +129,7 @@ class Writeback:
         ):  # other clients may have written there since
             try:
                 page = await self._store.list_page(self._view.path(directory), limit=1)
-            except (NotFound, NotADirectory, FuseError):  # it was renamed or deleted meanwhile
+            except NotFound, NotADirectory, FuseError:  # it was renamed or deleted meanwhile
                 return
             if page.entries or self._tree.applied_revision > page.revision:
                 return

@@ -1,7 +1,5 @@
 """How the S3 gateway's requests take part in admission control (``raftfs.common.http.admission``)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -4,8 +4,6 @@ The nodes enforce the policy, the cluster's setting and the public access block.
 that only S3 makes, such as between uploading and aborting an upload.
 """
 
-from __future__ import annotations
-
 from raftfs.client.api import legacy
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request, is_bucket_name

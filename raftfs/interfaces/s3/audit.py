@@ -3,8 +3,6 @@
 Every denial is logged here unless it is marked ``is_from_node``, so a new check in the gateway cannot go unrecorded.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Data is yielded before it can be verified, so callers must not make it visible until ``pieces`` ends without an error.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -252,7 +250,7 @@ def _parse_content_md5(text: str | None) -> bytes | None:
         return None
     try:
         found = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         found = b""
     if len(found) != 16:
         raise S3Error("InvalidDigest", "The Content-MD5 you specified was invalid.")

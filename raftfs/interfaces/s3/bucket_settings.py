@@ -1,7 +1,5 @@
 """A gateway's copies of bucket settings. A copy is used only if a node has confirmed its stamp during the request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
@@ -104,7 +102,7 @@ class BucketSettingsCache:
         bucket. Raise S3Error if they cannot be read."""
         try:
             return await self._read_and_cache(path)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             self._cache.pop(path, None)
             return BucketSettings()
         except (Unauthorized, Forbidden) as error:  # the client's own key is not at fault
@@ -147,7 +145,7 @@ class BucketSettingsCache:
         if not confirms_origins(stamp, self._default_origins):
             try:
                 self._default_origins = await self._store.admin.cluster.cors()
-            except (Forbidden, NoSuchRoute):  # NoSuchRoute: from a node of an older release
+            except Forbidden, NoSuchRoute:  # NoSuchRoute: from a node of an older release
                 return []
             except RaftfsError as error:
                 raise to_s3_error(error) from None

@@ -1,7 +1,5 @@
 """The context of an authenticated S3 request, and the mapping of buckets and keys to paths."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
@@ -261,7 +259,7 @@ class S3Call:
         """Return the entry of the requested object, or raise NoSuchKey or NoSuchBucket."""
         try:
             entry = await self.store.stat(self.path)
-        except (errors.NotFound, errors.NotADirectory):
+        except errors.NotFound, errors.NotADirectory:
             raise await self.not_found_error() from None
         if (entry.type == "directory") != self.is_directory_key:
             raise await self.not_found_error()

@@ -3,8 +3,6 @@
 Read conditions are evaluated here. Those of a write travel with it, and the state machine evaluates them.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -165,7 +163,7 @@ async def check_etag_now(call: S3Call, condition: WriteCondition) -> WriteCondit
         return condition
     try:
         entry = await call.store.stat(call.path)
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         raise await call.not_found_error() from None
     if not _etag_matches(condition.if_etag, entry):
         raise S3Error("PreconditionFailed", Condition="If-Match")

@@ -1,7 +1,5 @@
 """The CORS rules of a bucket, which control cross-origin access from browsers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

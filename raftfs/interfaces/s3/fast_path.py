@@ -4,8 +4,6 @@ See ``raftfs.common.http.fast_path``. Only correctly signed requests are accepte
 are handled by the slow path's own functions, and the slow path takes over unless the result is a hit or a miss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
@@ -279,7 +277,7 @@ class _PendingGet:
             status = apply_range_to_response(request, headers, self._part, start, start + length, entry.size)
             headers["x-amz-request-id"] = new_request_id()
             return status, encode_response_head(Response(status=status, headers=headers), length=length) + body
-        except (S3Error, ValueError):  # the slow path reports it
+        except S3Error, ValueError:  # the slow path reports it
             return None
 
 

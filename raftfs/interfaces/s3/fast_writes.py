@@ -5,13 +5,11 @@ fails. Once a write has been sent, the slow path adopts it as its first attempt,
 same.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from raftfs import limits
 from raftfs.client.http.pending_write import PendingWrite
@@ -39,7 +37,6 @@ from raftfs.interfaces.s3.protocol import attributes, lock_headers
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request, new_request_id
 
-_T = TypeVar("_T")
 CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
 Resume: TypeAlias = Callable[[http.Request, S3Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
@@ -76,7 +73,7 @@ class S3FastWrites:
             if (s3_call := self._verify_if_eligible(raw)) is None:
                 return None
             finish = self._start_put(call, s3_call) if raw.method == "PUT" else self._start_delete(call, s3_call)
-        except (S3Error, RaftfsError):  # nothing was sent, and the slow path reports the error
+        except S3Error, RaftfsError:  # nothing was sent, and the slow path reports the error
             return None
         if finish is None:
             return None
@@ -167,12 +164,12 @@ def _header(response: FramedResponse, name: str) -> str:
     return ""
 
 
-def _result_without_waiting(coroutine: Coroutine[object, None, _T]) -> _T | None:
+def _result_without_waiting[T](coroutine: Coroutine[object, None, T]) -> T | None:
     """Run a coroutine without a task. Return its result, or None if it would have to wait."""
     try:
         coroutine.send(None)
     except StopIteration as done:
-        result: _T = done.value
+        result: T = done.value
         return result
     coroutine.close()
     return None

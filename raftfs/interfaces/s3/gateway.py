@@ -1,14 +1,12 @@
 """The S3 gateway: authenticates each request, dispatches it to its operation, and turns errors into S3 responses."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_request import StartedRead
@@ -39,7 +37,6 @@ from raftfs.models import KeyRestriction
 
 log = logging.getLogger(__name__)
 
-_T = TypeVar("_T")
 _DEFERRED_TASKS_MAX: Final = 100
 _LIVENESS_PATHS: Final = ("/livez", "/minio/health/live")
 _READINESS_PATHS: Final = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
@@ -150,7 +147,7 @@ class S3Gateway:
     def _restriction_of(self, signer: Signer) -> KeyRestriction | None:
         return self._keys.restriction_of(signer.access_key, signer.secret)
 
-    async def _authenticate(self, verify: Callable[[SecretLookup], Awaitable[_T]]) -> _T:
+    async def _authenticate[T](self, verify: Callable[[SecretLookup], Awaitable[T]]) -> T:
         """Run the signature check ``verify``. On a mismatch, retry with a fresh secret: the key may have changed."""
         try:
             return await verify(self._keys.get_secret)

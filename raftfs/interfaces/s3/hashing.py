@@ -1,7 +1,5 @@
 """Computes the digests of a request body in threads, in parallel with each other and with the transfer."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 This module collects reads, gets a read barrier for each batch, and reports to the cluster. ``ReplicaReader`` reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -247,7 +245,7 @@ class LocalReads:
 
     async def _download(
         self, stream: LocalStream, download: _Download, zero_copy: bool
-    ) -> AsyncGenerator[bytes | LocalPart, None]:
+    ) -> AsyncGenerator[bytes | LocalPart]:
         """Count a download, and have the heartbeats protect its version from pruning while it lasts."""
         result: Literal["local", "chunk"] = "local"
         self._downloads[download] += 1

@@ -1,7 +1,5 @@
 """The HTTP server of the S3 gateway."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack

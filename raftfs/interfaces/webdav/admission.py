@@ -1,7 +1,5 @@
 """How the WebDAV gateway's requests take part in admission control (``raftfs.common.http.admission``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.common.http import Response

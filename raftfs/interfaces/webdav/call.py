@@ -1,7 +1,5 @@
 """The request context that every WebDAV method handler receives."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Conditional requests: HTTP's ETag and date preconditions, and WebDAV's ``If`` header."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Verifies the body digests in a PUT's headers. Unknown algorithms are rejected, as the client relies on the check."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -68,7 +66,7 @@ class DigestVerifier:
             raise DavError(400, f"{name}: the algorithm {algorithm!r} is not supported")
         try:
             self._expected.append((name, new_hasher(), decode(text.strip())))
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise DavError(400, f"{name}: {text!r} is not a valid digest") from None
 
     def update(self, data: bytes) -> bytes:

@@ -1,7 +1,5 @@
 """WebDAV errors: an HTTP status, and the name of the failed condition if RFC 4918 defines one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Handles WebDAV requests: authenticates the caller, dispatches on the method, and turns errors into responses."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -98,7 +96,7 @@ class WebdavGateway:
         if status == 403:
             try:
                 identity = await self._auth.verify(request.headers.get("Authorization", ""))
-            except (Unauthorized, TooManyRequests):  # the node has now logged this caller
+            except Unauthorized, TooManyRequests:  # the node has now logged this caller
                 return
             except RaftfsError:
                 pass  # a record without the name is better than none

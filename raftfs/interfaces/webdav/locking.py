@@ -1,7 +1,5 @@
 """The LOCK and UNLOCK methods."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from xml.etree.ElementTree import Element

@@ -5,8 +5,6 @@ and the name never collides with other leases. Two requests can get leases for o
 that the smaller fencing token wins. Until that is decided, a new lease has only a short TTL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import uuid

@@ -5,8 +5,6 @@ stored as is. Values with child elements or a language are stored as XML, which 
 does not change the ETag: davfs2 sets a property between two PUTs, and sends the first one's ETag with the second.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime

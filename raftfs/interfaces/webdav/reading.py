@@ -1,7 +1,5 @@
 """The read-only methods: GET, HEAD, PROPFIND and OPTIONS."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import time
@@ -60,7 +58,7 @@ async def get(call: DavRequest) -> Response:
         raise
     except IsADirectory:
         return await _html_listing_response(call)
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         raise DavError(404, f"{call.path} does not exist") from None
     try:
         await call.check_preconditions(entry)
@@ -110,7 +108,7 @@ async def propfind(call: DavRequest) -> Response:
     is_directory = entry.type == "directory"
     space = await call.space.measure(call.store, call.path) if query.needs_quota_properties and is_directory else None
 
-    async def pieces() -> AsyncGenerator[str, None]:
+    async def pieces() -> AsyncGenerator[str]:
         yield xml.document_start("multistatus") + query.render_response(Resource(entry, locks, space))
         if depth != "0" and is_directory:
             async with aclosing(view.list_pages(call.store, call.path, recursive=depth == "infinity")) as pages:
@@ -128,7 +126,7 @@ async def _html_listing_response(call: DavRequest) -> Response:
     await call.check_preconditions(entry)
     title = html.escape(call.path)
 
-    async def pieces() -> AsyncGenerator[str, None]:
+    async def pieces() -> AsyncGenerator[str]:
         yield f'<!doctype html><meta charset="utf-8"><title>{title}</title><h1>{title}</h1><ul>\n'
         async with aclosing(view.list_pages(call.store, call.path)) as pages:
             async for page in pages:
@@ -140,7 +138,7 @@ async def _html_listing_response(call: DavRequest) -> Response:
     return await _buffer_or_stream(pieces(), 200, _entry_headers(entry))
 
 
-async def _buffer_or_stream(pieces: AsyncGenerator[str, None], status: int, headers: dict[str, str]) -> Response:
+async def _buffer_or_stream(pieces: AsyncGenerator[str], status: int, headers: dict[str, str]) -> Response:
     """Return a short response in one piece, with its length. Stream a long one to limit memory use."""
     held, size = list[str](), 0
     while size <= _BUFFERED_CHARACTERS_MAX and (piece := await anext(pieces, None)) is not None:
@@ -150,7 +148,7 @@ async def _buffer_or_stream(pieces: AsyncGenerator[str, None], status: int, head
     if size <= _BUFFERED_CHARACTERS_MAX:
         return Response(first, status=status, headers=headers)
 
-    async def body() -> AsyncGenerator[bytes, None]:
+    async def body() -> AsyncGenerator[bytes]:
         async with aclosing(pieces):
             yield first
             async for piece in pieces:

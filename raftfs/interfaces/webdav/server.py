@@ -1,7 +1,5 @@
 """The WebDAV server and its configuration."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Computes the free space in a directory from its quotas and the cluster's capacity."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final, NamedTuple
@@ -51,5 +49,5 @@ async def _read_quota(store: AsyncClient, path: str) -> Quota | None:
     """Return the quota of a directory, or None if the caller may not see it."""
     try:
         return await store.admin.quotas.show(path)
-    except (Forbidden, NotFound):
+    except Forbidden, NotFound:
         return None

@@ -1,8 +1,6 @@
 """The methods that write: PUT, MKCOL, DELETE, COPY, MOVE and PROPPATCH. Each makes one atomic change. If the caller has
 locked the file, the change is made under the lock's lease, and fails if that lease was lost in the meantime."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import wraps
 
@@ -83,7 +81,7 @@ async def put(call: DavRequest) -> Response:
                 return Response(status=201 if entry is None else 204, headers={"ETag": f'"r{revision}"'})
             except LeaseLost:
                 raise
-            except (PreconditionFailed, AlreadyExists):  # another client has changed the file or its properties
+            except PreconditionFailed, AlreadyExists:  # another client has changed the file or its properties
                 seen = await _check_put_preconditions(call)
 
 
@@ -123,7 +121,7 @@ async def _write_file(
             )
             return written.revision
         return (await call.store.commit(changes, lease=claim)).results[-1].revision
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         raise _missing_parent_error(call.path) from None
 
 
@@ -165,7 +163,7 @@ async def _make_directory(call: DavRequest) -> Response:
     changes.mkdir(call.path)
     try:
         await call.store.commit(changes, lease=locks.authorize_write(call.path, name=True))
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         raise _missing_parent_error(call.path) from None
     except AlreadyExists as error:
         raise DavError(405, error.detail) from None
@@ -233,7 +231,7 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)
     try:
         await call.store.commit(changes, lease=claim)
-    except (NotFound, NotADirectory):
+    except NotFound, NotADirectory:
         raise _missing_parent_error(target) from None
     except AlreadyExists as error:
         raise DavError(412, error.detail) from None
@@ -263,7 +261,7 @@ async def handle_proppatch(call: DavRequest) -> Response:
         try:
             changes.set_metadata(call.path, changed, if_match=seen)
             await call.store.commit(changes, lease=claim)
-        except (InvalidRequest, TooLarge):  # too much metadata for one file
+        except InvalidRequest, TooLarge:  # too much metadata for one file
             failed = {change.name: 507 for change in updates if change.value is not None}
     names = dict.fromkeys(change.name for change in updates)
     results = {status: list[str]() for status in (200, 403, 507, 424)}

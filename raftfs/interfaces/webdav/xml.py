@@ -1,7 +1,5 @@
 """Parses request XML and builds response XML."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``/v1/cluster/doctor``: runs the checks of ``raftfs doctor`` on a node, for browsers, which can reach only one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence
@@ -9,7 +7,7 @@ from dataclasses import asdict
 from functools import partial
 from typing import Final
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from raftfs import limits
 from raftfs.common.http import Request, Response, header_names, json_response
@@ -23,7 +21,6 @@ from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import HealthReport, MemberUsage
 from raftfs.models.sign_in import Binding
-from raftfs.models.validation import Model
 from raftfs.server.api.access.bindings import binding_json
 from raftfs.server.api.files.buckets import read_bucket_page
 from raftfs.server.api.files.history_policies import read_history_policy_page
@@ -84,7 +81,7 @@ class _NodeQueries:
             return await self.status()  # behind NAT, a node may be unable to reach its own URL
         return await self.get_at(url, "/v1/cluster", ClusterStatus)
 
-    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
+    async def get_at[Model: BaseModel](self, url: str, target: str, model: type[Model]) -> Model:
         if not self._forwarder.directory.is_allowed_url(url):
             raise Unavailable("this node sends no credentials to another host without TLS")
         headers = forward_headers(self._request, timeout_s=limits.DOCTOR_ASK_S_MAX, requires_auth=False)

@@ -4,12 +4,10 @@ The leader proposes a DELETE or a small PUT immediately, whether it arrives as H
 that needs a chunk gets a task, which calls the upload service. GET and HEAD are served by ``fast_path_reads``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -38,14 +36,12 @@ from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state.commands import DeleteKeys, Remove
-
-if TYPE_CHECKING:
-    from raftfs.common.http import Request
-    from raftfs.common.http.proxies import Headers
-    from raftfs.server.api.access.authentication import Authenticator
-    from raftfs.server.api.protocol.json_writes import PreparedWrite
-    from raftfs.server.service.service import Service
-    from raftfs.server.state.commands import CommitFile, Result
+lazy from raftfs.common.http import Request
+lazy from raftfs.common.http.proxies import Headers
+lazy from raftfs.server.api.access.authentication import Authenticator
+lazy from raftfs.server.api.protocol.json_writes import PreparedWrite
+lazy from raftfs.server.service.service import Service
+lazy from raftfs.server.state.commands import CommitFile, Result
 
 
 @lru_cache(256)
@@ -96,7 +92,7 @@ def _finish_call(
     """Send the response to a write that has been applied."""
     try:
         send(call, raise_if_rejected(proposal.result()))
-    except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
+    except Exception, asyncio.CancelledError:  # the slow path sees the same error and handles it
         call.fall_back_to_slow_path()
 
 

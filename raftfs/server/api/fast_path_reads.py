@@ -5,14 +5,12 @@ Requests that arrive at about the same time share one read barrier. Their chunks
 continues with the version that was opened here. A lookup that needs the disk leaves its batch, and waits alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
@@ -33,13 +31,11 @@ from raftfs.server.service.files.reads import framed_entry
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
-
-if TYPE_CHECKING:
-    from raftfs.common.http import Request
-    from raftfs.models import Consistency
-    from raftfs.server.service.caller import Caller
-    from raftfs.server.service.files.reads import OpenFile
-    from raftfs.server.service.service import Service
+lazy from raftfs.common.http import Request
+lazy from raftfs.models import Consistency
+lazy from raftfs.server.service.caller import Caller
+lazy from raftfs.server.service.files.reads import OpenFile
+lazy from raftfs.server.service.service import Service
 
 _LOOKUPS_AT_ONCE: Final = 64  # before yielding to the event loop
 

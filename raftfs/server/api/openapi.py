@@ -1,7 +1,5 @@
 """``/openapi.json``: the OpenAPI document, generated from the route declarations and ``raftfs.models``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import cache

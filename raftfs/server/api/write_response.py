@@ -1,7 +1,5 @@
 """The fast path's responses to a PUT. Thousands per second differ in only a few numbers, so HTTP has a template."""
 
-from __future__ import annotations
-
 import time
 from functools import lru_cache
 from typing import Final

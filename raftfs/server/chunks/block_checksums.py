@@ -9,8 +9,6 @@ inside the file would look like corruption to older releases, and a separate fil
 The attribute takes up to one 4 KiB block per chunk on ext4.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

@@ -1,7 +1,5 @@
 """Checks that the chunk store's directories accept new files, and recreates those that a cleanup job has deleted."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

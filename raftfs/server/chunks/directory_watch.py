@@ -5,8 +5,6 @@ release has added or deleted files, or the directory has been replaced. Two chan
 system's clock look like one, so this is a cheap early warning, and only the scrub is certain to find a vanished file.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator, Sequence

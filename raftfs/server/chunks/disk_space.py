@@ -1,7 +1,5 @@
 """The free space for chunks that have a file system of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ They are retained for a day in case the other replicas are lost, and deleted soo
 age is taken from the files' mtime, so it keeps growing while the node is down.
 """
 
-from __future__ import annotations
-
 import heapq
 import os
 import time

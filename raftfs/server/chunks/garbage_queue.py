@@ -9,8 +9,6 @@ The queue is only a list of hints. A lost entry wastes disk space, and a wrong e
 consulted again before each deletion.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import threading

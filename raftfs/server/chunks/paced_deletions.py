@@ -1,7 +1,5 @@
 """Paces mass deletions, whose changes would otherwise all be in the journal commit that the log's fsync waits for."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ A plain read requests a file piece by piece, so a hard disk seeks back and forth
 concurrently. But the log's fsync waits behind all that was requested, so only a few chunks are prefetched at a time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

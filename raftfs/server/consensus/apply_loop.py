@@ -1,7 +1,5 @@
 """Applies committed entries to the state machine, and delivers their results."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

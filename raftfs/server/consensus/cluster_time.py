@@ -6,8 +6,6 @@ blocks nothing. The leader timestamps commands within ``ClusterTimeBounds``; if 
 known, both bounds equal the median. Followers adopt the cluster time from the leader's appends.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

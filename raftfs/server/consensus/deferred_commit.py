@@ -7,8 +7,6 @@ An entry counts as *applied* only after that commit. Read barriers, compaction a
 applied index, so none of them depends on this module. If the commit fails, the entries are simply still unapplied.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Sequence

@@ -6,8 +6,6 @@ nothing for seconds, although a majority of other members is ahead. A disk that 
 ``service.cluster.slow_leader`` judges over a longer time. Sans-IO.
 """
 
-from __future__ import annotations
-
 from raftfs.limits import DISK_HANG_TIMEOUTS_MAX, STORAGE_FAULT_CAMPAIGN_TIMEOUTS
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.raft_state import RaftContext

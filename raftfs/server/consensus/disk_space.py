@@ -1,7 +1,5 @@
 """Tracks whether the log or the state machine is waiting for free disk space."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The work of a member that depends on time or on a change of leadership, and when it is next due."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.config import RaftTimes

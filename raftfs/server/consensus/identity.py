@@ -1,7 +1,5 @@
 """Binds members to their data directories, and notices when this member's directory is new or rolled back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

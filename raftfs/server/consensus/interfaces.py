@@ -1,12 +1,10 @@
 """The interfaces of ``Consensus``: the state machine that it drives, its replaceable components, and its status."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -17,8 +15,6 @@ from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.log.entries import CommittedEntry
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.worker_thread import WorkerThread
-
-T = TypeVar("T")
 
 
 class StateMachineApplier(Protocol):
@@ -59,7 +55,7 @@ class StateMachineApplier(Protocol):
     def run_maintenance(self) -> None:
         """Do the maintenance that ``apply`` deferred until its results were delivered. Called in the apply thread."""
 
-    def run_on_state_machine(self, work: Callable[[Any], T]) -> T:
+    def run_on_state_machine[T](self, work: Callable[[Any], T]) -> T:
         """Call ``work`` with the state machine and return its result. Called in the apply thread."""
 
     def checkpoint(self) -> None:

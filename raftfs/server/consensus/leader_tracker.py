@@ -1,7 +1,5 @@
 """Tracks the current leader and the time spent without one, and lets tasks wait for a new leader."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """This member's contact with the leader, and the transfer of its own leadership."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """Writes and reads the journal in its thread, and tells Raft what has become durable."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

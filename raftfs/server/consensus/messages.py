@@ -8,8 +8,6 @@ default; older releases skip them. A new message needs a higher ``PROTOCOL_VERSI
 that announce that protocol version in the handshake.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The Raft state that all components of a member share, named as in figure 2 of the Raft paper."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final, NamedTuple

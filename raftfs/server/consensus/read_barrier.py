@@ -1,7 +1,5 @@
 """Linearizable reads: a read waits for a leader, obtains a read index, and waits until this node has applied it."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import itertools

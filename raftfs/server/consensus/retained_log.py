@@ -4,8 +4,6 @@
 only chooses among such segments.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from pathlib import Path

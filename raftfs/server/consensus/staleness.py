@@ -4,8 +4,6 @@ Once a leader has committed an entry of its own term, its commit index covers ev
 paper, section 8). A member that has applied that index is at least as up to date as the cluster was when it was sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

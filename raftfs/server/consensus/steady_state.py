@@ -1,7 +1,5 @@
 """Decides whether an event needs a full tick, or only the processing of entries, which is much cheaper."""
 
-from __future__ import annotations
-
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.tick_scheduler import TickScheduler
 

@@ -1,7 +1,5 @@
 """Schedules a member's ticks: after each loop iteration with events, and at deadlines. An idle node sleeps."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ The page could set the cookie itself, but not as ``HttpOnly``. All ports of a ho
 a page from another port, such as a stored page from the S3 gateway, could then read the token.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

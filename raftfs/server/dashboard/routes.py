@@ -1,8 +1,6 @@
 """Serves ``static/`` at ``/`` and below ``/ui/``. The files are read once, so a browser never gets two releases
 mixed."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Final

@@ -1,11 +1,9 @@
 """The frontend server: forwards API requests, and serves health checks, metrics and the dashboard itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from msgspec.structs import replace
 from multidict import CIMultiDict
@@ -28,9 +26,7 @@ from raftfs.server.frontend.fast_path import FrontendFastPath
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
-
-if TYPE_CHECKING:
-    from raftfs.config import FrontendConfig
+lazy from raftfs.config import FrontendConfig
 
 _AUTH_CHECK_S_MAX: Final = 2.0
 _ORIGIN_CHECK_S_MAX: Final = 5.0

@@ -1,7 +1,5 @@
 """Extracts the details of a node's error response, so that a frontend can report the cause when it stops retrying."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import unquote
 

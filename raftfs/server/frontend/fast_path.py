@@ -4,12 +4,10 @@ unchanged.
 If the node rejects the request, fails or is slow, the slow path takes over the attempt in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -29,11 +27,9 @@ from raftfs.errors import TooManyRequests
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.upstream import next_hop_headers
 from raftfs.server.frontend.write_forwarding import PendingFastPathAttempt
-
-if TYPE_CHECKING:
-    from raftfs.common.http import Response
-    from raftfs.common.outgoing.multiplexing import MultiplexedConnection
-    from raftfs.common.protocol.multiplexing_protocol import FramedResponse
+lazy from raftfs.common.http import Response
+lazy from raftfs.common.outgoing.multiplexing import MultiplexedConnection
+lazy from raftfs.common.protocol.multiplexing_protocol import FramedResponse
 
 _FORWARDED_PREFIXES: Final = tuple(
     name.lower()

@@ -1,7 +1,5 @@
 """Forwards requests to nodes. A read can be retried on any node; ``write_forwarding`` sends writes to the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -185,7 +183,7 @@ def _redirect_to_node(request: Request, node: str) -> Response:
 
 async def _stream_body(
     response: NodeResponse, wait_limit: WaitLimit, takes_sockets: bool
-) -> AsyncGenerator[bytes | SocketPart, None]:
+) -> AsyncGenerator[bytes | SocketPart]:
     """Yield the body of a node's response. If it is interrupted, or stalls beyond ``wait_limit``,
     the client's connection is aborted too, so a truncated file never looks complete."""
     left_bytes = response.content_length or 0

@@ -5,8 +5,6 @@ failures. The configured nodes stay known. Other nodes are forgotten when the le
 used while their address leads to another cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

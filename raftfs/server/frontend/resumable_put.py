@@ -3,8 +3,6 @@
 The body is sent in parts as a named upload. Each response reports the durable offset, from which a new leader resumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Sends a frontend's requests to nodes: small ones as frames on a multiplexed connection, the rest with aiohttp."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -4,8 +4,6 @@ A retry needs the body to be buffered from its first byte, or from the last dura
 ``raftfs.common.outgoing.retry_rule``. An idempotency key is added if the client sent none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine

@@ -1,7 +1,5 @@
 """Serves a batch of reads from a node's data directory, given the node's response to their barrier."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -172,7 +170,7 @@ class _Batch:
             return "permission"
         try:
             return self._look_up_file(read)
-        except (CorruptData, OSError):
+        except CorruptData, OSError:
             return "state"
         except RaftfsError:  # such as an invalid range
             return "unsupported"

@@ -1,7 +1,5 @@
 """The state of a node as of its latest barrier response."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import ExitStack, suppress
 from pathlib import Path

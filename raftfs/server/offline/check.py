@@ -4,8 +4,6 @@ The node may be running, so these checks neither take its lock nor open its data
 can leave files behind that belong to the wrong user.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Verifies and repairs the chunk files of a stopped node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple

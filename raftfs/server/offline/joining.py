@@ -4,8 +4,6 @@ Its log and state belong to a diverged history, and are moved aside. Chunks are 
 of that history, and they may be the only replicas of data that the recovered cluster references.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

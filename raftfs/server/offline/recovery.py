@@ -5,15 +5,13 @@ new UUID, so that no node of the old cluster can take part (see docs/design/memb
 first (``recovery.json``) and all steps are idempotent, so the node's next start completes an interrupted recovery.
 """
 
-from __future__ import annotations
-
 import os
 import time
 import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import google_crc32c
 import msgspec
@@ -29,9 +27,7 @@ from raftfs.server.consensus.recovery.rejoin_file import FILE_NAME as REJOIN
 from raftfs.server.data_directory import Identity, check_identity, offline_access, read_identity, write_identity
 from raftfs.server.offline.survey import Lost, Survey, SurveyMember, UnappliedChange, choose, take_survey
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
-
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
+lazy from raftfs.config import NodeConfig
 
 __all__ = ["Lost", "Recovery", "Survey", "SurveyMember", "Survivor", "UnappliedChange", "choose", "finish", "survivor"]
 

@@ -4,8 +4,6 @@ Only one data directory is read, so the other members' data is unknown. To predi
 entries are applied to a copy of the state.
 """
 
-from __future__ import annotations
-
 import heapq
 import shutil
 from bisect import bisect_left
@@ -235,7 +233,7 @@ def _describe_change(entry: CommittedEntry, command: bytes, result: Result) -> U
     outcome = "retry of an earlier write; changes nothing" if result.replayed else code
     try:
         envelope = decode_envelope(command)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return UnappliedChange(entry.index, entry.term, "", [], "a command that cannot be decoded", None, outcome)
     paths, text = _describe_command(envelope.command, result)
     kind = str(type(envelope.command).__struct_config__.tag)

@@ -8,12 +8,10 @@ A token's validity, and its permissions if those can change, are checked against
 (docs/design/security.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -71,7 +69,6 @@ from raftfs.server.state.reads.access import (
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.read_holds import find_held_version
 
-T = TypeVar("T")
 _REVOKED: Final = "the token or certificate was revoked, or has expired"
 _TOKENS_CACHED_MAX: Final = 1024
 
@@ -400,7 +397,9 @@ class AccessControl:
         if caller.public_read is not None and caller.public_read.lists_root:
             await self._list_thread.call(lambda reader: self.require_valid_credentials(reader, caller))
 
-    async def _find_or_retry_after_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
+    async def _find_or_retry_after_barrier[T](
+        self, find: Callable[[], T | None], timeout_s: float, what: str
+    ) -> T | None:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
         Unavailable, with ``what`` in the message, if the read barrier fails."""
         # A hit needs no barrier here, because reads and commands check the credentials again.

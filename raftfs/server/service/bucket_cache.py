@@ -1,7 +1,5 @@
 """What a node needs to know about a bucket for every small request, cached until any bucket changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 

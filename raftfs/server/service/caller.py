@@ -1,7 +1,5 @@
 """On whose behalf the current task works, and the check of one of that caller's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextvars import Context, ContextVar
 from typing import Final

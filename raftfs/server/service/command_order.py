@@ -6,8 +6,6 @@ wait until the checked command has its place in the log. Commands on unrelated p
 never wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

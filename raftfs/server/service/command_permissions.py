@@ -3,8 +3,6 @@
 What a command does to the settings of directories is checked by ``quota_guard`` and ``history_guard``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The work of each command is bounded, but the bounds add up within an entry, whic
 of an entry's commands add up to at most BATCH_WEIGHT_POINTS_MAX. Ordinary writes weigh nothing, and join any entry.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import limits

@@ -3,13 +3,11 @@
 A node passes in ``raftfs.server.consensus`` and ``SystemClock``; in-process tests use ``in_memory.fakes``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -20,12 +18,9 @@ from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.service.read_holds import ReadHolds
 from raftfs.server.service.workers import BackgroundTasks, DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader, StateMachine
-
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
+lazy from raftfs.config import NodeConfig
 
 _BOOTTIME: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has none
-T = TypeVar("T")
 Buffer = bytes | bytearray | memoryview
 PeerRequestHandler = Callable[[str, memoryview], Awaitable[bytes | memoryview]]
 
@@ -87,7 +82,7 @@ class ConsensusPort(Protocol):
     async def barrier(self, *, timeout_s: float) -> int:
         """Wait until all writes committed before this call are applied here. Raises Unavailable, DeadlineExceeded."""
 
-    async def run_between_entries(self, work: Callable[[StateMachine], T]) -> T:
+    async def run_between_entries[T](self, work: Callable[[StateMachine], T]) -> T:
         """Run ``work`` in the apply thread between two log entries, for changes that are local to this node. It blocks
         the log, so it must be short. Its exceptions propagate to the caller."""
 

@@ -1,7 +1,5 @@
 """The settings that end with their directory, and which therefore keep an empty one from being cleaned up."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.common.disk.cached_reads import when_cached

@@ -10,8 +10,6 @@ and applies two rules:
 The second rule must not depend on files, which can change between the check and the command.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable
 from typing import Final, TypeAlias

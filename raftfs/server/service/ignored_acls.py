@@ -4,10 +4,6 @@ Many applications send it with every upload, because MinIO ignores it. The versi
 not become public when the bucket stops ignoring ACLs.
 """
 
-from __future__ import annotations
-
-from typing import TypeVar
-
 from msgspec.structs import replace
 
 from raftfs.server.service.caller import Caller
@@ -15,10 +11,8 @@ from raftfs.server.state import Reader, commands
 from raftfs.server.state.commands import Command
 from raftfs.server.state.public_access import are_new_acls_ignored
 
-C = TypeVar("C", bound=Command)
 
-
-def without_ignored_acls(command: C, caller: Caller, reader: Reader) -> C:
+def without_ignored_acls[C: Command](command: C, caller: Caller, reader: Reader) -> C:
     """Return the command without the public flags that the caller may not set, and that would have no effect."""
     changes: dict[str, object]
     match command:

@@ -1,11 +1,9 @@
 """Keeps the queries on the event loop from waiting for the disk (docs/design/requests.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import CachedReads
@@ -14,7 +12,6 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader
 
-T = TypeVar("T")
 _REST_TIMES: Final = 200  # the scans take at most this fraction of a core
 
 
@@ -34,7 +31,7 @@ class LoopReads:
         self._context.buckets.avoid_disk_waits(reads)
         return reads
 
-    async def _run_loader(self, load: Callable[[], T]) -> T:
+    async def _run_loader[T](self, load: Callable[[], T]) -> T:
         try:
             async with asyncio.timeout(limits.DISK_READ_S_MAX):
                 return await self._loaders.run(load)

@@ -1,14 +1,7 @@
 """Bounded least-recently-used (LRU) caches."""
 
-from __future__ import annotations
 
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-def lru_put(cache: dict[K, V], key: K, value: V, max_entries: int) -> None:
+def lru_put[K, V](cache: dict[K, V], key: K, value: V, max_entries: int) -> None:
     cache.pop(key, None)
     cache[key] = value
     if len(cache) > max_entries:

@@ -1,7 +1,5 @@
 """Options of reads and writes, and the consistency information that a read returns."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Hides tags and bucket settings, which are stored as metadata, from those who read through a share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

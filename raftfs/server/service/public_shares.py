@@ -1,8 +1,6 @@
 """Decides what visitors without a token may read: through a share, or because a version is public. All paths are
 normalized."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Answers "is this public, and why?" for every display, by the rules that serve anonymous requests."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from raftfs.common import buckets, paths

@@ -7,8 +7,6 @@ Nothing maps a directory to its path. In a cluster with quotas, the leader there
 pages and outside the event loop, unless the caller administers it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftfs import limits

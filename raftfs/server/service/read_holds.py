@@ -4,8 +4,6 @@ They exist in memory, so a read writes nothing and works on any member. The lead
 and records them before it prunes (``garbage_collection.hold_publisher``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

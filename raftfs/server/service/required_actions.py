@@ -4,8 +4,6 @@ An action must not be obtainable indirectly: whatever exposes, destroys or confi
 as the direct request would (docs/design/security.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, TypeAlias
 

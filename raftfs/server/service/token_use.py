@@ -4,8 +4,6 @@ A node notes the time in memory. Every few minutes, the leader collects the time
 one command, so a restart loses only the uses since then. A token listing collects the unrecorded times too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from itertools import islice
@@ -79,7 +77,7 @@ class TokenUseTracker:
     async def _ask(self, peer: str) -> dict[int, int]:
         try:
             return _decode_uses(await self._transport.request(peer, _USES_RPC, b"", timeout_s=limits.TOKEN_USE_ASK_S))
-        except (RaftfsError, msgspec.MsgspecError):
+        except RaftfsError, msgspec.MsgspecError:
             return {}
 
     async def _on_uses_request(self, peer: str, payload: memoryview) -> bytes:

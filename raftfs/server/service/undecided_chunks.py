@@ -3,8 +3,6 @@
 A proposal that timed out can still be committed much later, and would otherwise reference a deleted chunk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
@@ -36,7 +34,7 @@ class UndecidedChunks:
         self._proposed[digest] += 1
         try:
             yield
-        except (errors.UnknownOutcome, asyncio.CancelledError):
+        except errors.UnknownOutcome, asyncio.CancelledError:
             if not self._abandoned:
                 self._background.spawn(self._settle_abandoned_proposals(), "proposals with an unknown outcome")
             # Before ``finally`` drops the count, so that the chunk is listed without a gap.

@@ -1,7 +1,5 @@
 """Concurrency helpers: thread pools, database reader threads, background tasks and a throttle."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
@@ -10,7 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, Final, cast
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import CachedReads, NotCached, if_cached
@@ -23,8 +21,6 @@ from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 
 _log = logging.getLogger(__name__)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _UNCACHED_LIST_THREADS: Final = 4  # each has a cache of STATE_READER_CACHE_BYTES
 
@@ -41,7 +37,7 @@ class WorkerPool:
         self._brief_thread = WorkerThread(f"{name}-brief")
         self._is_brief_thread_busy = self._is_closed = False
 
-    async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a blocking function in a thread. Once started, it runs to completion even if the caller is cancelled."""
         call = functools.partial(function, *args, **kwargs)
         loop = asyncio.get_running_loop()
@@ -53,7 +49,7 @@ class WorkerPool:
             self._pool = ThreadPool(self._name, self.threads, waits=self._waits)
         return await self._pool.start(call)
 
-    async def run_brief(self, function: Callable[[], T]) -> T:
+    async def run_brief[T](self, function: Callable[[], T]) -> T:
         """Like ``run``, for a function that rarely blocks. It runs in a dedicated thread,
         unless that is still busy with an earlier call."""
         if self._is_brief_thread_busy or self._is_closed:
@@ -61,7 +57,7 @@ class WorkerPool:
         self._is_brief_thread_busy = True
         return await self._brief_thread.call(self._call_in_brief_thread, function)
 
-    def _call_in_brief_thread(self, function: Callable[[], T]) -> T:
+    def _call_in_brief_thread[T](self, function: Callable[[], T]) -> T:
         try:
             return function()
         finally:
@@ -84,7 +80,7 @@ class DatabaseReaderThread:
         self._reader: Reader | None = None
         self.pending_calls = 0
 
-    async def call(self, function: Callable[[Reader], T]) -> T:
+    async def call[T](self, function: Callable[[Reader], T]) -> T:
         """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
         dropped, and a running call stops at its next ``raise_if_read_cancelled``."""
         context, cancelled = contextvars.copy_context(), threading.Event()
@@ -98,13 +94,13 @@ class DatabaseReaderThread:
             self.pending_calls -= 1
             cancelled.set()
 
-    async def run_query(
+    async def run_query[**P, T](
         self, query: Callable[Concatenate[ReadConnection, P], T], /, *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Call ``Reader.run_query`` in the thread."""
         return await self.call(lambda reader: reader.run_query(query, *args, **kwargs))
 
-    def _call_in_thread(self, function: Callable[[Reader], T]) -> T:
+    def _call_in_thread[T](self, function: Callable[[Reader], T]) -> T:
         if self._reader is None:
             self._reader = self._open()
         return function(self._reader)
@@ -125,7 +121,7 @@ class DatabaseReaderPool:
         self._threads = [DatabaseReaderThread(open_reader, name) for _ in range(threads)]
         self._idle_threads = asyncio.Semaphore(threads)
 
-    async def call(self, function: Callable[[Reader], T]) -> T:
+    async def call[T](self, function: Callable[[Reader], T]) -> T:
         async with self._idle_threads:
             return await min(self._threads, key=lambda thread: thread.pending_calls).call(function)
 
@@ -155,7 +151,7 @@ class ListThread(DatabaseReaderThread):
             reader.avoid_disk_waits(self._reads)
         return reader
 
-    async def call_repeatable(self, function: Callable[[Reader], T]) -> T:
+    async def call_repeatable[T](self, function: Callable[[Reader], T]) -> T:
         """Like ``call``, for a function that changes nothing before its last read."""
         with suppress(NotCached):
             return await self.call(lambda reader: if_cached(function, reader))
@@ -175,7 +171,7 @@ class BackgroundTasks:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         task = asyncio.create_task(work, name=name, context=context_of(NODE))
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
@@ -216,7 +212,7 @@ class Throttle:
         self._next_free_s -= amount / self.bytes_per_s
 
 
-async def paced(now_s: Callable[[], float], work: Awaitable[T]) -> T:
+async def paced[T](now_s: Callable[[], float], work: Awaitable[T]) -> T:
     """Await ``work``, then pause so that requests get most of the time."""
     started_s = now_s()
     result = await work

@@ -4,8 +4,6 @@ No index leads from a version to its path, so this walks all present and past na
 event loop. The walk spans many transactions, so its results are only hints.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections import defaultdict

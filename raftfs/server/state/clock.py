@@ -6,8 +6,6 @@ Snapshots, tokens, shares and uploads likewise get their full lifetime from now 
 The tables whose size has no limit are corrected in steps; see ``tables.clock_rewinds``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

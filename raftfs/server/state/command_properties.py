@@ -4,12 +4,10 @@ No property has a default, because a default would let a new command pass unchec
 its operations in addition to its own. Permissions are in ``service.command_permissions``, to be audited together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from functools import cache
-from typing import Any, ClassVar, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Any, ClassVar, NamedTuple, get_args, get_type_hints
 
 import msgspec
 
@@ -88,10 +86,7 @@ class BaseCommand(msgspec.Struct, frozen=True, array_like=True):
         return self.changed_paths()
 
 
-C = TypeVar("C", bound=BaseCommand)
-
-
-def declare(
+def declare[C: BaseCommand](
     weight: Weight, space: Space, changes: Changes, standby: Standby, *, since: int
 ) -> Callable[[type[C]], type[C]]:
     """Return the decorator that gives a command its properties."""

@@ -4,8 +4,6 @@ Handlers and tables live as long as the database is open, so they keep nothing a
 ``CommandContext``, and pass it on.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 from raftfs.server.state.commands import Author, Envelope, Transaction

@@ -1,7 +1,5 @@
 """Creates online copies of a state database, and verifies a copy before it replaces a database."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ The *active* format is part of the replicated state. Format-dependent code must 
 this release supports, so that nodes with different releases compute the same state from the same log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

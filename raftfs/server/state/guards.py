@@ -1,7 +1,5 @@
 """Guards: the checks and the bookkeeping that one feature adds around the handlers of other features' commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol, TypeAlias

@@ -1,7 +1,5 @@
 """A lease as it is stored, and a client's claim to hold one."""
 
-from __future__ import annotations
-
 import msgspec
 
 

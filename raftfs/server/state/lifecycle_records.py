@@ -1,7 +1,5 @@
 """The records of lifecycle rules that commands carry and the state stores."""
 
-from __future__ import annotations
-
 from raftfs.server.state.standby_markers import _ReplicationRecord
 
 

@@ -1,7 +1,5 @@
 """The records of object lock, as commands carry them and readers return them (docs/design/object-lock.md)."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from raftfs.server.state.standby_markers import _ReplicationRecord

@@ -11,8 +11,6 @@
 Objects created before format 5 have no owner, except shares, whose owners are found by name at the format switch.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 The functions decide which of them are in effect. ``PublicAccessGuard`` rejects the commands that would add more.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import get_args
 

@@ -3,8 +3,6 @@
 Nothing but speed depends on a rehearsal. It shares no buffer or cache with the state machine, and writes to no file.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable

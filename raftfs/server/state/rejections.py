@@ -1,7 +1,5 @@
 """Command validation: a check raises ``Rejected`` before any write, and the state machine turns it into a result."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftfs.common import paths

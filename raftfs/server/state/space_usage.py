@@ -9,8 +9,6 @@ each batch of rows has its own transaction, because a long one makes the WAL gro
 between the batches can make the result slightly wrong, so it must never decide whether a version may be deleted.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_left
 from collections import Counter, defaultdict

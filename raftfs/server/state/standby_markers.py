@@ -1,7 +1,5 @@
 """The records of asynchronous replication to a standby cluster, as commands carry them (docs/design/replication.md)."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,7 +1,5 @@
 """Scans a table in batches. Each has its own transaction, because a long one makes the WAL grow on a full disk."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any

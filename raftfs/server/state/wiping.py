@@ -1,7 +1,5 @@
 """Wipes all deleted data from the files of a state: the database, its write-ahead log and the packs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Lets other threads pause while the state machine works, because every request waits for that thread."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable

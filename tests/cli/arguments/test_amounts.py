@@ -1,7 +1,5 @@
 """The notation of sizes and durations."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tab completion in real shells, with paths that exist only in the store."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """A path or pattern built from an empty shell variable must not match more than it says."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.testing import LocalCluster

@@ -1,7 +1,5 @@
 """No command takes a remote location for a local path, or for a path in the current cluster."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,7 +9,7 @@ import pytest
 import typer
 
 from raftfs.testing import LocalCluster
-from raftfs_cli.main import app
+from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 

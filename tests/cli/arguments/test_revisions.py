@@ -1,7 +1,5 @@
 """Every command that accepts a revision also accepts a time or a snapshot name."""
 
-from __future__ import annotations
-
 import json
 import time
 from datetime import datetime

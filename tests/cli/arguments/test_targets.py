@@ -1,7 +1,5 @@
 """Target resolution for ``put``, ``get``, ``mv`` and ``cp``, which follows the rules of cp."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """``raftfs NOUN VERB``: each verb against a real server, its synonyms, and the released spellings beside it."""
 
-from __future__ import annotations
-
 import json
 import stat
 from collections.abc import Callable, Iterator
@@ -14,7 +12,7 @@ import typer
 from raftfs import AsyncClient
 from raftfs.testing import LocalCluster
 from raftfs_cli.commands.files import trash
-from raftfs_cli.main import app
+from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 from tests.interfaces.mount.conftest import skip_unless_mountable

@@ -1,7 +1,5 @@
 """The setup Job's tokens for existing directories, with a real store and a stand-in for the Kubernetes API server."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

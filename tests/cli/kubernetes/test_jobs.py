@@ -1,7 +1,5 @@
 """The chart's Jobs, against real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The parts of the check before an upgrade that send no request to the cluster."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

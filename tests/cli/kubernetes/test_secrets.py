@@ -1,7 +1,5 @@
 """``raftfs kubernetes secrets``."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable

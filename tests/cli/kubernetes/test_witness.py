@@ -1,7 +1,5 @@
 """What the chart's Jobs do for a witness, against real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any

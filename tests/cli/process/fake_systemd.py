@@ -1,7 +1,5 @@
 """Receives the notifications that a server sends to systemd."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The default number of workers, for the cgroup layouts of containers and systemd units."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A member adopts a changed configuration only while all other members are ready."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

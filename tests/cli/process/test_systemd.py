@@ -1,7 +1,5 @@
 """systemd notifications, sent by real servers to real datagram sockets."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

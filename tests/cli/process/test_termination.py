@@ -1,7 +1,5 @@
 """A command that receives a termination signal cleans up partial files, and its parent sees the signal."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

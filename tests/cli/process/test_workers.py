@@ -1,7 +1,5 @@
 """Frontends and gateways with two workers, as real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The questions before a command shortens the history or a protection, on a real terminal and in scripts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

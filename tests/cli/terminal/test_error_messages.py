@@ -1,7 +1,5 @@
 """Error messages for common user errors, and the hints that say what to do next."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

@@ -1,7 +1,5 @@
 """Names are printed unchanged, except for characters that would control the terminal or break a line."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs_cli.terminal.file_names import printable

@@ -1,7 +1,5 @@
 """The overview, the topics of ``raftfs help``, and the tables of other tools' commands and of aliases."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A listing of any length is streamed as one JSON document."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

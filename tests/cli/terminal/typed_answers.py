@@ -1,7 +1,5 @@
 """Answers a command's confirmation prompt on a real terminal."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

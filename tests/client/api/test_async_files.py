@@ -1,7 +1,5 @@
 """``AsyncClient`` transfers the asynchronous files of real libraries in blocks, in every call that takes a file."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random

@@ -1,7 +1,5 @@
 """The client's file methods, against a real server."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import AsyncIterator

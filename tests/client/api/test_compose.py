@@ -1,7 +1,5 @@
 """Composing files from parts of other files, and delta uploads."""
 
-from __future__ import annotations
-
 import os
 import random
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """Guessing the content type from a file name."""
 
-from __future__ import annotations
-
 import mimetypes
 from pathlib import Path
 

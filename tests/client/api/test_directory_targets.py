@@ -1,7 +1,5 @@
 """A rename or copy to ``dir/`` while other clients change its source, or the cluster fails."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 

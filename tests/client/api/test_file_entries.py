@@ -1,7 +1,5 @@
 """What a server needs for a range request: the entry of an open file, and reads at the end of a file."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The client's lease context manager: renewal, release, and reporting a lost lease."""
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import pickle

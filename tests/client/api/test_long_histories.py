@@ -1,7 +1,5 @@
 """Requests still succeed if a history is longer than one command may read."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

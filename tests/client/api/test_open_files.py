@@ -1,7 +1,5 @@
 """Open files behave like Python's file objects, read a single version and never leave partial data."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import gc

@@ -1,7 +1,5 @@
 """A page that a client returns acts as the sequence of all items, and remains a pydantic model."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import gc

@@ -1,7 +1,5 @@
 """Reading by lines and chunks gives what Python's own files give, also if calls are cancelled or interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os
@@ -10,14 +8,12 @@ import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from raftfs import AsyncClient, Client
 from raftfs.client.blocking.loop_thread import EventLoopThread
-
-T = TypeVar("T")
 
 _random = random.Random(1)
 TEXT = "".join(
@@ -63,7 +59,7 @@ async def test_any_mix_of_calls_reads_what_a_local_file_does(fs: AsyncClient, fo
             await call()
 
 
-async def after_cancellations(call: Callable[[], Awaitable[T]], cancelled: list[int]) -> T:
+async def after_cancellations[T](call: Callable[[], Awaitable[T]], cancelled: list[int]) -> T:
     """Cancel a call after 1, 2, 3, ... turns of the event loop, until it completes."""
     turns = 0
     while True:

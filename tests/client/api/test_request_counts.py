@@ -1,7 +1,5 @@
 """How many requests the library's compound calls send."""
 
-from __future__ import annotations
-
 import re
 import urllib.request
 from collections import Counter

@@ -1,7 +1,5 @@
 """``cluster_wait``, which waits until it is safe to stop a member."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``at`` takes the name of a snapshot, as ``--at`` does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

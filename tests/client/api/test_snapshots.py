@@ -1,7 +1,5 @@
 """Scheduled snapshots on a real node."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import Client

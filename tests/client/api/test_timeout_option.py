@@ -1,7 +1,5 @@
 """``timeout`` also limits the requests with which a large write is prepared."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

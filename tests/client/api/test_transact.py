@@ -1,7 +1,5 @@
 """``transact``: what its reads see, and when its function runs again."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

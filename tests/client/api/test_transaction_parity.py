@@ -1,7 +1,5 @@
 """The methods of a transaction take the arguments of the client's methods, and raise the same errors."""
 
-from __future__ import annotations
-
 import inspect
 import io
 import operator

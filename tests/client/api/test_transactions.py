@@ -1,7 +1,5 @@
 """The client's transactions, and the staging of their contents."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tree transfers batch small files into few requests, and send other files individually."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

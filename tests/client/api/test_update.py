@@ -1,7 +1,5 @@
 """``update``, and the other conveniences: ``read_with_stat``, ``missing_ok`` and ``Transaction.write_text``."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

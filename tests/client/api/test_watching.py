@@ -1,7 +1,5 @@
 """Timeouts of watches, stopping them, and their use as generators."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

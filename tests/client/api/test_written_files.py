@@ -1,7 +1,5 @@
 """Open files and streams are sent in parts, share their memory, and leave nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random

@@ -1,7 +1,5 @@
 """The blocking client: its parity with ``AsyncClient``, thread safety, forking and pickling."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import pickle
@@ -10,7 +8,7 @@ import sys
 import time
 import typing
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -19,8 +17,6 @@ from raftfs import AsyncClient, Client, errors
 from raftfs.common.paths import StorePath
 from tests.support.repository import ROOT
 from tests.support.scripted_server import ScriptedServer, never_respond
-
-T = TypeVar("T")
 
 
 def public_members(cls: type) -> dict[str, typing.Any]:

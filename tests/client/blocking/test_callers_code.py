@@ -1,7 +1,5 @@
 """The caller's files, iterables and callbacks never run on the event loop, so they may use the client."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

@@ -1,7 +1,5 @@
 """A KeyboardInterrupt at any moment of a blocking call leaves no lease behind, and breaks no object."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The files of the blocking client give the same results, exceptions and bytes as local files."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

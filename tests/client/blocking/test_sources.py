@@ -1,7 +1,5 @@
 """Every kind of source stores the same bytes on both sides of every size threshold, and runs on the calling thread."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import random

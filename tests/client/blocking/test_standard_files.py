@@ -1,7 +1,5 @@
 """The files and errors of the blocking client work with code that was written for local files."""
 
-from __future__ import annotations
-
 import csv
 import errno
 import gc

@@ -1,7 +1,5 @@
 """More concurrent calls than the client has connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

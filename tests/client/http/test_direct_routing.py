@@ -1,7 +1,5 @@
 """Direct routing bypasses the frontend, but only to verified members, and never causes a request to fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

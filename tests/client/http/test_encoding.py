@@ -1,7 +1,5 @@
 """Encoding paths for request targets."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.client.http.encoding import quote_path

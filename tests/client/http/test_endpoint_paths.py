@@ -1,7 +1,5 @@
 """Endpoints with a path: either a proxy's prefix for the store, or a file URL that was pasted by accident."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp import web
 

@@ -1,7 +1,5 @@
 """Writes under network and cluster faults: each is applied at most once, and its outcome is reported correctly."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator

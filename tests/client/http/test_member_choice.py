@@ -1,7 +1,5 @@
 """Reads go to the member with the lowest latency. Each member of a cluster is behind a proxy that delays and counts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

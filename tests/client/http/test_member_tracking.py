@@ -1,7 +1,5 @@
 """A client learns of new members and forgets removed ones, but never leaves its cluster, its TLS or its proxy."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """The client library multiplexes the small requests that it sends directly to a member."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """One-shot reads return either the same data as the full client, or None to fall back to it."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

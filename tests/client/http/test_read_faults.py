@@ -1,7 +1,5 @@
 """Reads under network faults, and responses from servers other than raftfs."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

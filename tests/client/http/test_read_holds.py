@@ -1,7 +1,5 @@
 """A reader that sends several requests at one revision keeps its data, however long it takes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable

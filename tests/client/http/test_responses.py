@@ -1,7 +1,5 @@
 """Converting responses into models and exceptions."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The retry policy and deadlines, without a network."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

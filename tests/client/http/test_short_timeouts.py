@@ -1,7 +1,5 @@
 """One attempt does not use up a short timeout, yet slow servers succeed and rejections stay definite."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Servers that go silent without closing their connections, as after a power failure."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import socket

@@ -1,7 +1,5 @@
 """The body with which a gateway relays a stream: what a retry can read again."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A client whose endpoint is not the raftfs API says so, and one that has reason to wait keeps retrying."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Exclude patterns select the same files as in rsync."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

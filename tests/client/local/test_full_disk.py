@@ -1,7 +1,5 @@
 """Commands that write to a nearly full disk, which is a tmpfs in a mount namespace of their own."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A local file that cannot be read, written or deleted is reported, and the rest of the transfer continues."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Transfers from and to special or changing local files: pipes, devices, symbolic links and growing logs."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

@@ -1,7 +1,5 @@
 """A transfer never widens a mode, never silently turns a link into a file, and never follows a link that it created."""
 
-from __future__ import annotations
-
 import io
 import os
 import stat

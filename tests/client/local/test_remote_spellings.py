@@ -1,7 +1,5 @@
 """The library writes no local files to a path that looks like a remote location."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import fsspec

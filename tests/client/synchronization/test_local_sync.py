@@ -1,7 +1,5 @@
 """One-way sync: which files are transferred, which are preserved, and when nothing may be deleted."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

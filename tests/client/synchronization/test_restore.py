@@ -1,7 +1,5 @@
 """Rolling a directory back with ``restore``."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import AsyncClient, limits

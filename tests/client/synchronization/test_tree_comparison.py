@@ -1,7 +1,5 @@
 """The merge join that restores, backups and replication share, on seeded random trees with odd names."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Iterable
 from typing import NamedTuple

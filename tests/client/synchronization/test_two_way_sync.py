@@ -1,7 +1,5 @@
 """Two-way sync: no change is lost, and no deleted file reappears."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

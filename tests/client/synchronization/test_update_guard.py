@@ -1,7 +1,5 @@
 """A sync with ``update`` keeps a file that is written in the target after the comparison."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Direct I/O on a real file system."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

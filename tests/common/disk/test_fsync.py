@@ -1,7 +1,5 @@
 """Durable creation of directories, and process termination after a failed fsync."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

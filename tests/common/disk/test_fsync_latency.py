@@ -1,7 +1,5 @@
 """The histogram of fsync latencies, measured with an injected clock."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

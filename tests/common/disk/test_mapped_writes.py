@@ -1,7 +1,5 @@
 """Writes through a shared mapping on a full Btrfs, which reports them with SIGBUS."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """One thread serves all reads from the page cache, so such a read must never wait for the disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Which text looks like a remote location, and how to write a local path that does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

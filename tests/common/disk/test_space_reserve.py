@@ -1,7 +1,5 @@
 """The reserve on a node's disk: allocated while there is free space, and released when there is none."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """User-written text is read identically in every encoding, or the error names the cause."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server with admission control, and raw connections that wait for it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

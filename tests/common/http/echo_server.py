@@ -1,7 +1,5 @@
 """An HTTP server that reports the request bodies that it receives."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import AsyncIterator

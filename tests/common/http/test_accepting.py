@@ -1,7 +1,5 @@
 """A crowd of new connections does not make the next client wait for one iteration of the event loop each."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Requests that wait for admission, on each kind of connection: what their clients see, and what the server starts."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import os

@@ -1,7 +1,5 @@
 """Admission control in virtual time, in front of a model of a cluster. Every figure is exact and repeatable."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics

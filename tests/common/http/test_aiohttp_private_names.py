@@ -1,7 +1,5 @@
 """The server keeps working if aiohttp renames the private attributes of its request handler."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

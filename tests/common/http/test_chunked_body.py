@@ -1,7 +1,5 @@
 """The decoder of chunked bodies accepts what aiohttp's parser accepts, and finds the same data and the same end."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

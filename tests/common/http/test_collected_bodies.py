@@ -1,7 +1,5 @@
 """The body of a medium S3 upload is received whole while it is fast and memory is free, and is streamed otherwise."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable

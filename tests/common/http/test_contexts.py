@@ -1,7 +1,5 @@
 """No request sees the context variables of another one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing

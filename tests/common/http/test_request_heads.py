@@ -1,7 +1,5 @@
 """A request head has the same effect whether it arrives in one packet or in several."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """What follows an upload on its connection: a request that aiohttp does not parse, or nothing if it was malformed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Request bodies that are received while their request is being handled."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator

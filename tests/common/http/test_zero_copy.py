@@ -1,7 +1,5 @@
 """Responses that bypass the transport: from memory or a file, or spliced from another socket."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

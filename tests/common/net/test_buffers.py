@@ -1,7 +1,5 @@
 """Chunk buffers are reused, but never while a view of them exists."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 from raftfs.common.net.buffers import free_idle_buffers, new_buffer, new_bytes_writer

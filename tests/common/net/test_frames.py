@@ -1,7 +1,5 @@
 """Matching of responses to pending requests."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A server that stops while it is accepting a connection closes that connection."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack, suppress

@@ -1,7 +1,5 @@
 """Requests queue for memory only while the queue advances."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation

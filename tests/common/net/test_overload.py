@@ -1,7 +1,5 @@
 """Adaptive timeouts, which grow with recently observed delays."""
 
-from __future__ import annotations
-
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.limits import LATE_S_MIN, LATE_WAITS_MAX
 

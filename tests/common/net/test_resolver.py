@@ -1,7 +1,5 @@
 """The resolver with a name server that the test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import socket

@@ -1,7 +1,5 @@
 """The send window on a simulated link with an unlimited queue, in virtual time."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections import deque

@@ -1,7 +1,5 @@
 """A spool returns the bytes that it was given, from memory or from the disk, and never wrong ones."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """The timeout that counts only the time without progress."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

@@ -1,7 +1,5 @@
 """Loops that retry a request end when they are cancelled, also at the moment at which the request times out."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """The choice of the member on this machine, from what the nodes report."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

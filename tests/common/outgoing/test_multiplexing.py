@@ -1,7 +1,5 @@
 """Responses from a multiplexed connection have the same interface as HTTP responses."""
 
-from __future__ import annotations
-
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.protocol.multiplexing_protocol import FramedResponse
 

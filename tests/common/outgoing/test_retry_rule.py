@@ -4,8 +4,6 @@ Each expectation has two rows: without and with an earlier attempt that may have
 decisions for a write that is repeatable with an idempotency key, not repeatable, and repeatable without a key.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import errors

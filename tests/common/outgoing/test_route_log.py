@@ -1,7 +1,5 @@
 """An outage of a member takes two lines of the log."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

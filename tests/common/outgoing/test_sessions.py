@@ -1,7 +1,5 @@
 """aiohttp sessions for requests to nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """The sizes of the parts of concurrent uploads, and their memory."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack, closing
 

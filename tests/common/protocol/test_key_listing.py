@@ -1,7 +1,5 @@
 """The compact listing, and the JSON listing of older nodes."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec.structs import astuple

@@ -1,7 +1,5 @@
 """How the workers divide the connections of one listening socket. All of them run in this process's event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Budgets, rate limits and metrics of several workers, whose roles this process takes in turn."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Builds and reads file trees that cover every attribute that a backup must preserve."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

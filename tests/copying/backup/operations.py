@@ -1,7 +1,5 @@
 """Steps that the backup tests share: random changes, verification and restore."""
 
-from __future__ import annotations
-
 import random
 from contextlib import closing
 from pathlib import Path

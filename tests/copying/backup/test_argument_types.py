@@ -1,7 +1,5 @@
 """A ``str`` works as a local path, and the error for a wrong type names the argument."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a backup keeps of buckets: their configuration, history policies and version IDs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Lifecycle rules and object lock in backups, restores and other copies."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from pathlib import Path

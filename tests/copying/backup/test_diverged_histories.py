@@ -1,7 +1,5 @@
 """Backups of a store that was rolled back or replaced. Both clusters have the same id and the same revisions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, closing
 from pathlib import Path
@@ -77,7 +75,7 @@ async def test_backup_fails_if_the_store_is_replaced_while_it_runs(
     class RedirectedClient(AsyncClient):
         """Switches to the other cluster when the export starts, as if a load balancer had been reconfigured."""
 
-        async def export_pages(self, *args: Any, **options: Any) -> AsyncGenerator[TreePage, None]:
+        async def export_pages(self, *args: Any, **options: Any) -> AsyncGenerator[TreePage]:
             self._transport = other._transport
             async with aclosing(super().export_pages(*args, **options)) as pages:
                 async for page in pages:

@@ -1,7 +1,5 @@
 """A complete restore brings back versions, delete markers, locks, snapshots and configuration."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import time

@@ -1,7 +1,5 @@
 """An incremental backup equals a full one, does work in proportion to change, and says when it cannot."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

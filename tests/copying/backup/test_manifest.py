@@ -1,7 +1,5 @@
 """The manifest format: round trips, and the rejection of invalid, missing, duplicated and reordered lines."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 

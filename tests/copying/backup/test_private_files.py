@@ -1,7 +1,5 @@
 """Files that raftfs creates are accessible only to their owner, even in world-readable directories."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

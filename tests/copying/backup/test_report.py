@@ -1,7 +1,5 @@
 """A complete backup is reported to its cluster."""
 
-from __future__ import annotations
-
 import io
 import json
 import socket

@@ -1,7 +1,5 @@
 """Full and selective restores: nothing is overwritten unless requested, and corrupt data is never restored."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Credentials are in a backup only in encrypted form, and work again after a restore with the private key."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

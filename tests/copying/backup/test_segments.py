@@ -1,7 +1,5 @@
 """Updating a section gives the same segments as writing it from scratch."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """``verify`` detects every corrupt, missing or extra part of a backup directory or tar file."""
 
-from __future__ import annotations
-
 import shutil
 import tarfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The requests of an import to a store that fails, or that lists differently from MinIO."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp import web
 

@@ -1,7 +1,5 @@
 """Single-node clusters in this process, with authentication."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path

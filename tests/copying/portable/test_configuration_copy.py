@@ -1,7 +1,5 @@
 """Configuration is exported from one cluster and written into another, which then grants the same access."""
 
-from __future__ import annotations
-
 import logging
 
 import aiohttp

@@ -3,8 +3,6 @@
 ``tests/server/offline/test_recovery.py`` covers ``raftfs recover``.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftfs import AsyncClient, limits

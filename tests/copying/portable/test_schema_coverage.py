@@ -4,8 +4,6 @@ If a test here fails after a change of the schema, export the new data through `
 below why a restored cluster and a promoted standby can do without it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Iterator

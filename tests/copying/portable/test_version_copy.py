@@ -1,7 +1,5 @@
 """Histories are exported from one cluster and written into another, which then has the same versions."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Grants and revokes each kind of access on a site, and reads what a failback did not merge."""
 
-from __future__ import annotations
-
 from raftfs.client import AsyncClient
 from raftfs.copying.replication import read_status
 from tests.support.iam_policies import allow, policy

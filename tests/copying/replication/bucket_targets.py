@@ -1,7 +1,5 @@
 """Replicates a cluster to an S3 bucket, and reads what the bucket contains."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

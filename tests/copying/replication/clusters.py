@@ -1,7 +1,5 @@
 """In-process clusters that tests can roll back, upgrade, restore and fill up."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

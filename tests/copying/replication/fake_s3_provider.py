@@ -1,7 +1,5 @@
 """A small in-memory S3 provider with configurable quirks."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.server

@@ -5,8 +5,6 @@ The standby is promoted while it is partitioned from the source and clients keep
 back, and the same happens in the other direction. It needs root (docs/design/replication.md).
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -1,7 +1,5 @@
 """Writes and reads the files and versions of a site."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.client import AsyncClient

@@ -1,7 +1,5 @@
 """Generates random changes on a source, and checks that the standby matches it at every marker."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

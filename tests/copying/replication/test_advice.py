@@ -1,8 +1,6 @@
 """The commands suggested by each ``raftfs replicate`` error resolve it. Each scenario provokes one error, runs the
 commands in its message, and checks the result. The last test fails if a function in ``advice`` has no scenario."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -1,7 +1,5 @@
 """A standby has exactly the file attributes of its source, regardless of what a file would inherit on the standby."""
 
-from __future__ import annotations
-
 from raftfs.copying.replication import fail_back, promote
 from tests.copying.replication.standby_checker import catch_up, read_tree
 

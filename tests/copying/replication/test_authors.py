@@ -1,7 +1,5 @@
 """Authors survive replication, failover and failback, and the restore of a backup."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Replication to a bucket. The provider is the S3 gateway of another cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

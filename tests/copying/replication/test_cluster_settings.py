@@ -1,7 +1,5 @@
 """Replication of snapshots, tokens, quotas and settings, and the permissions that a replicator needs."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import errors

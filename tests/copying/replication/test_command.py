@@ -1,7 +1,5 @@
 """``raftfs follow`` rejects invalid option combinations before it contacts a server. The docs tests run valid ones."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Which configuration a standby gets, what it keeps of its own, and what it reports as left out."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import errors

@@ -1,7 +1,5 @@
 """A failback changes no object in a bucket, unless the operator names it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """A failback preserves the deletions and revocations of both clusters, or reports those that it cannot."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.client import AsyncClient

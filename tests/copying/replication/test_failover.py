@@ -1,7 +1,5 @@
 """Role changes between two clusters: promotion, failback and switchover."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The two-site nemesis detects deliberately broken replicators. It needs root: run ``scripts/deep.sh sites``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Replication of lifecycle rules, object lock and bucket policies, and replication despite the standby's locks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Replication to providers that ignore conditions, reject single objects, or fail as a whole."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """A lagging standby misses only the versions that the source has pruned, and never shows a tree that lacks them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

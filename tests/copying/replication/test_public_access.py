@@ -1,7 +1,5 @@
 """What anonymous clients can read on a standby: never more than on the source, and in the end the same."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator
@@ -31,7 +29,7 @@ async def is_readable(site: AsyncClient, path: str) -> bool:
     try:
         async with AsyncClient(site.options.endpoints, token=None) as visitor:
             await visitor.read(path)
-    except (errors.Unauthorized, errors.Forbidden, errors.NotFound):
+    except errors.Unauthorized, errors.Forbidden, errors.NotFound:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """A standby can change its paths and its source, fail back to a restored cluster, and detach permanently."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

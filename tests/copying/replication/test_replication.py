@@ -1,7 +1,5 @@
 """Replication to a standby, whose readers always see the source revision that its marker names."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import random

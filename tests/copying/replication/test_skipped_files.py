@@ -1,7 +1,5 @@
 """A file that the source cannot read is skipped, listed and retried, with a cluster or a bucket as the target."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

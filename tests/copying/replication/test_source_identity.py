@@ -1,7 +1,5 @@
 """A standby replicates only from the cluster and the timeline that its marker names, in both data formats."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

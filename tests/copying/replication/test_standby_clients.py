@@ -1,7 +1,5 @@
 """Ordinary clients of a standby cannot write to the replicated paths, and never see a partial change."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """A standby gets the source's users with exactly their permissions, or not at all."""
 
-from __future__ import annotations
-
 from raftfs.client import AsyncClient
 from tests.copying.replication.access_changes import READ, SECRET, WRITE
 from tests.copying.replication.standby_checker import catch_up, left_out

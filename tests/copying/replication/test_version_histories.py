@@ -1,7 +1,5 @@
 """A standby has the source's versions, delete markers and locks, and never deletes one at once."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

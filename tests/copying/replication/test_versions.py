@@ -1,7 +1,5 @@
 """Version IDs, history policies, bucket configuration and public flags across replication and failover."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import errors, limits

@@ -1,7 +1,5 @@
 """After a wipe, a promoted standby lists and reads as the source did before it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

@@ -3,8 +3,6 @@
 debootstrap builds it once, and it is cached under a hash of its recipe. Each machine mounts an overlay on top of it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The Ansible control node: runs the playbooks of ``deploy/`` as an administrator would, and saves their output."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -6,8 +6,6 @@ visible from outside. ``cut_power`` simulates a power failure: the network is di
 notified, and then all processes are killed at once.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -4,8 +4,6 @@ systemd-nspawn, because there may be no container engine.
 The base image is not Docker's ``python``, but the machines' Debian with the Python of ``scripts/runtime.sh``.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Ansible ships its modules as source in an archive, and recompiles them for every
 time, and all machines share a few cores. The cache does not change the code that runs.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A cluster from its administrator's point of view: an inventory, a directory of certificates, and playbooks."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The Debian packages for the deploy test: one of this checkout, and one with a higher version."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A second controller: a site's own repository, which imports the playbooks from the installed collection."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The CAs that the clients trust: the cluster's CA and, during a rotation, both the old and the new one."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 from typing import Final

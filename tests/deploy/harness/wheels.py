@@ -1,7 +1,5 @@
 """What the machines install: raftfs from this checkout, two derived releases, their dependencies and their Python."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A phase of the deploy test: a separate cluster whose members cannot listen on the addresses that they advertise."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

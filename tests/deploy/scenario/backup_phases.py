@@ -1,7 +1,5 @@
 """Phases of the deploy test: backups, restores, and the recovery of a cluster that lost its quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Checks that several phases of the deploy test share."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterator, Mapping, Set

@@ -1,7 +1,5 @@
 """Checks the history that the deploy test's clients recorded for lost writes, stale reads and wrong responses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations

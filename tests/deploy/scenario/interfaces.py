@@ -1,7 +1,5 @@
 """The deploy test's check that the gateways and the mount work."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

@@ -1,7 +1,5 @@
 """A phase of the deploy test: playbooks are killed at random tasks while the clients work, and then repeated."""
 
-from __future__ import annotations
-
 import random
 import zipfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Phases of the deploy test: maintenance with a dead machine, a wrong setting, and reboots."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Phases of the deploy test: machine failures and membership changes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Final

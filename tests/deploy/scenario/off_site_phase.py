@@ -3,8 +3,6 @@
 The step fails until the repository exists, which the playbooks, ``doctor.yml`` and the backup reports must all show.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The ordered list of all phases of the deploy test, and the phases that deploy and maintain a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil

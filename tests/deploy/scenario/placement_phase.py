@@ -1,7 +1,5 @@
 """A phase of the deploy test: the lifecycle of a separate cluster with a replication factor of 3 for large files."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Final

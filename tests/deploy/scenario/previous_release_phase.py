@@ -4,8 +4,6 @@ It runs on Debian's Python. One of its three members also has a frontend, an S3 
 has a private WebDAV gateway. The cluster has its own clients, and its own history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from fnmatch import fnmatch

@@ -3,8 +3,6 @@
 ``raftfs`` is a command line for the machine that names a server with TLS and credentials, but no CA.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import shlex

@@ -1,7 +1,5 @@
 """A phase of the deploy test: the Python that the playbooks bring, and a host's own."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

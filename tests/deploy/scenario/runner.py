@@ -1,8 +1,6 @@
 """Runs the deploy test: a cluster's lifecycle on bootable machines, driven by the playbooks of ``deploy/`` while
 clients work. Each phase is timed, and the clients' history is checked at the end."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

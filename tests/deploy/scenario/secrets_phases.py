@@ -1,7 +1,5 @@
 """Phases of the deploy test: a second administrator, stolen and lost secrets, and expired certificates."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

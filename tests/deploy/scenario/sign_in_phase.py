@@ -1,7 +1,5 @@
 """A phase of the deploy test: single sign-on with an issuer on the test network, which has its own CA and a secret."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Final
 

@@ -1,8 +1,6 @@
 """A phase of the deploy test: a source and a standby cluster on separate machines, so that one can be lost. Each has
 one member. The standby has two replicators, one of them on a machine of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

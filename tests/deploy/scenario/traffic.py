@@ -5,8 +5,6 @@ register and another reads it, through a frontend and all nodes as users would. 
 unavailable for writes and reads, and their operations are part of the history too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

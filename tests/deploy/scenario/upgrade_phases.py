@@ -1,7 +1,5 @@
 """Phases of the deploy test: upgrades to a working release and to a broken one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Final

@@ -1,8 +1,6 @@
 """A phase of the deploy test: two data nodes and a witness with a small disk survive the loss of a data node. The
 cluster is deployed from ``example-witness``, and has its own clients and its own history."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Set

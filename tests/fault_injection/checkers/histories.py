@@ -1,7 +1,5 @@
 """Generators of histories that are linearizable by construction, and of variants with planted violations."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Tests of the linearizability checker with valid and invalid histories."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A store with access control, and the token that the manual gives the provisioner."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests, fills and inspects the volumes of a volume store."""
 
-from __future__ import annotations
-
 import uuid
 
 from raftfs.interfaces.csi.claims import VolumeRequest

@@ -1,7 +1,5 @@
 """Sizes, volume IDs and mount options, and what a claim and its StorageClass may ask for."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The Kubernetes client, in cases that a real API server does not produce on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The provisioner's decisions to delete files, with a real store and a stand-in for the Kubernetes API server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Volumes in a store with access control, managed with the token that the manual gives the provisioner."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

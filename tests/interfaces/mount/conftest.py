@@ -1,7 +1,5 @@
 """A single-node cluster and two mount processes, which behave like mounts on two machines."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Makes a mount's cluster unavailable for a while."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

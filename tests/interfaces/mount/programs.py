@@ -1,7 +1,5 @@
 """Runs real programs on a mount, and creates a tree for them to copy."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """System calls that the mount tests share: creating each type of file, opening directories and changing the user."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

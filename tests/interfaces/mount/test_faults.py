@@ -1,8 +1,6 @@
 """When servers fail, the mount process dies or its permissions are revoked, programs block or get an error, and
 acknowledged writes survive."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl

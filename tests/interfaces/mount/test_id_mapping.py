@@ -1,7 +1,5 @@
 """ID-mapped mounts, which container runtimes make for containers in a user namespace (Linux 6.12)."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

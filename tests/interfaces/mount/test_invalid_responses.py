@@ -1,7 +1,5 @@
 """If a proxy replaces or withholds responses, the mount does not guess what the store has."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """One of two machines is partitioned for a while: it blocks, and undoes nothing that the other did meanwhile."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

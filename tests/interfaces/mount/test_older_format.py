@@ -1,7 +1,5 @@
 """A mount of a cluster that keeps neither the identity of files nor the times of name changes."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

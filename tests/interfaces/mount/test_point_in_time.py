@@ -1,7 +1,5 @@
 """Point-in-time mounts."""
 
-from __future__ import annotations
-
 import errno
 import time
 from datetime import datetime

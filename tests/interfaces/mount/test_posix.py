@@ -1,8 +1,6 @@
 """POSIX conformance: the same system calls run on a mount and on a local file system, as root and as other users, and
 must produce the same results, errors and final state."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

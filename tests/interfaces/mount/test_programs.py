@@ -1,7 +1,5 @@
 """Common programs work on a mount."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

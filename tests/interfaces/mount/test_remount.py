@@ -1,7 +1,5 @@
 """Mounting, unmounting and remounting the same directory."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the configurations of docs/how-to/smb-sftp.md in real Samba and OpenSSH servers, over a mount."""
 
-from __future__ import annotations
-
 import grp
 import os
 import shlex

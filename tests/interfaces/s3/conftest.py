@@ -1,7 +1,5 @@
 """Fixtures: a single-node cluster with an S3 gateway, and clients for both."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import Any, NamedTuple

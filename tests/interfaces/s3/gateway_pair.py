@@ -1,7 +1,5 @@
 """Two gateways, with and without the fast path, and raw signed requests to compare them."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import socket

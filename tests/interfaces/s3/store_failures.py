@@ -1,7 +1,5 @@
 """A gateway whose requests to the store fail on demand."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

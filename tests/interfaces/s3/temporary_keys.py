@@ -1,7 +1,5 @@
 """Requests temporary keys from a gateway, and creates S3 clients that use them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import boto3

@@ -1,7 +1,5 @@
 """MinIO's admin API, through minio-py, whose encryption is independent of ours. tests/system/s3_clients uses mc."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """``AssumeRole``: temporary keys that depend on the key that requested them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each denied S3 request has exactly one audit record, whether the gateway or a node has denied it."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable

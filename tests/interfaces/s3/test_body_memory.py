@@ -1,7 +1,5 @@
 """The limit on the memory of the objects that the S3 gateway stores with one request."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Bucket settings that are outdated, unreadable or malformed never count as "off"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """GetObject and HeadObject get the same response on the fast path and on the slow path."""
 
-from __future__ import annotations
-
 import random
 import time
 from datetime import datetime

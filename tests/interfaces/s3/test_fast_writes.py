@@ -1,7 +1,5 @@
 """PutObject and DeleteObject have the same effect and response on the fast path and on the slow path."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

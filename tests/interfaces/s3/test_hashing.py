@@ -1,7 +1,5 @@
 """Digests that are computed partly on the event loop and partly in threads."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 

@@ -1,7 +1,5 @@
 """The S3 gateway's health checks reflect the state of the cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

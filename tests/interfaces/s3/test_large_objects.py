@@ -1,7 +1,5 @@
 """An object of more than 5 GiB, and a listing of 100,000 keys."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import time

@@ -1,7 +1,5 @@
 """boto3 against a real cluster whose leaders are killed. tests/system/s3_clients has the other clients."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """A gateway beside a node responds exactly like any other, and sends whatever is unusual to the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

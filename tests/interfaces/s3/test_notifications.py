@@ -1,7 +1,5 @@
 """Bucket notifications: their rules, and the messages that receivers get."""
 
-from __future__ import annotations
-
 import json
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """A small S3 operation is one request to a node, and one log entry if it writes. The node's metrics count both."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import re

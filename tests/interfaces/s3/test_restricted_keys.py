@@ -1,7 +1,5 @@
 """Every S3 operation works with exactly its actions, and changes nothing without them."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import time

@@ -1,7 +1,5 @@
 """Stalled transfers through the S3 gateway delay no other transfer, hold little memory, and complete later."""
 
-from __future__ import annotations
-
 import random
 import time
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A secret created as raftfs advises works with the Standard Webhooks library."""
 
-from __future__ import annotations
-
 import base64
 import re
 import subprocess

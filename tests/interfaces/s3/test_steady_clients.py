@@ -1,7 +1,5 @@
 """Ten concurrent transfers of 2 to 8 MB/s use no temporary file on a node, a frontend or a gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A failed request to the store fails the S3 request, instead of becoming a success or a missing key."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

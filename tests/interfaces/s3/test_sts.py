@@ -1,7 +1,5 @@
 """Temporary credentials: ``AssumeRoleWithWebIdentity``, and S3 requests with the keys that it returns."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -1,13 +1,11 @@
 """A change that one worker of a gateway has acknowledged holds for the next request to another worker."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import urllib3
@@ -24,7 +22,6 @@ from tests.support.s3_errors import error_code
 
 pytestmark = pytest.mark.cluster
 
-_T = TypeVar("_T")
 WARM_UP_REQUESTS = 20  # after these, a worker has cached everything, and uses its fast paths
 
 
@@ -35,7 +32,7 @@ class TwoWorkers:
         self.url = url
         self._supervisor = supervisor
 
-    def on_each(self, connect: Callable[[], _T]) -> list[_T]:
+    def on_each[T](self, connect: Callable[[], T]) -> list[T]:
         """Call ``connect`` while only the first worker runs, and while only the second does. A connection that it opens
         stays with that worker."""
         found = []

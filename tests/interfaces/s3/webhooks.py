@@ -1,7 +1,5 @@
 """A webhook receiver, and a gateway that sends bucket notifications to it."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

@@ -1,7 +1,5 @@
 """Fixtures: a single-node cluster behind two WebDAV servers, and clients for them."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

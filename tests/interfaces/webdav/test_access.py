@@ -1,7 +1,5 @@
 """The password is a token, and the nodes enforce its permissions."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

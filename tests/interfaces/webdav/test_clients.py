@@ -1,7 +1,5 @@
 """Typical workloads of real WebDAV clients, against a real cluster with access control."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -1,7 +1,5 @@
 """Byte ranges, conditions, and the other headers that decide what a request reads or replaces."""
 
-from __future__ import annotations
-
 import itertools
 from functools import partial
 

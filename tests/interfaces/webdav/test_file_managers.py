@@ -3,8 +3,6 @@
 The sequences follow the source of Apple's webdavfs, Microsoft's [MS-WDV] and [MS-WDVME], and sabre.io/dav/clients.
 """
 
-from __future__ import annotations
-
 from tests.interfaces.webdav.conftest import DavClient, DavCluster
 
 XML = '<?xml version="1.0" encoding="utf-8"?>\n'

@@ -1,7 +1,5 @@
 """File and directory operations over WebDAV, whose results are visible through every other interface."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

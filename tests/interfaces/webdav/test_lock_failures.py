@@ -1,7 +1,5 @@
 """Locks that cannot be read or released never count as absent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """WebDAV locks are leases in the store, and apply on every server."""
 
-from __future__ import annotations
-
 import logging
 import time
 import uuid

@@ -1,7 +1,5 @@
 """Limits on the length of lists in requests, and inputs that would cause quadratic work."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """PROPFIND and PROPPATCH, with live properties and with dead properties that clients set."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from email.utils import formatdate

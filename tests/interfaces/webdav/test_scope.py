@@ -1,7 +1,5 @@
 """Calls every method with a directory-scoped token and with a revoked one, and tests empty path components."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftfs.interfaces.webdav.reading import METHODS

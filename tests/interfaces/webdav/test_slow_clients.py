@@ -1,7 +1,5 @@
 """Transfers that stall are complete afterwards: through WebDAV, and on the node as tus uploads and share links."""
 
-from __future__ import annotations
-
 import random
 import time
 from contextlib import ExitStack

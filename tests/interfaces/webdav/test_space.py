@@ -1,7 +1,5 @@
 """The free space that the WebDAV gateway reports."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs.client import AsyncClient

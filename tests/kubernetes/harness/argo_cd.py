@@ -1,7 +1,5 @@
 """Syncs an Application in the order that Argo CD documents. Argo CD itself does not run."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Runs kubectl and Helm against the Kubernetes whose namespaces this process is in."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Writes container images as OCI archives, for ``ctr images import``."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The examples in the manual's pages on Kubernetes, so that the test runs what users are told to run."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ argument ``join``, it is the init process of ``second_node`` instead.
 FOLDER, and the machine's cgroups and kernel parameters are read-only. The kernel removes the rest when it exits.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The programs that ``scripts/clients.sh --kubernetes`` installs, and the environment to run them in."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The Helm release that the manual installs, and the addresses of its servers."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Starts the Kubernetes of ``node`` in its own namespaces, and runs programs inside them."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

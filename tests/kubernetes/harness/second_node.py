@@ -1,7 +1,5 @@
 """A second Kubernetes node, with its own kubelet and containerd, in further namespaces below those of the first."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

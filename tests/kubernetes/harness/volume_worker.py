@@ -3,8 +3,6 @@
 Usage: python -c THIS DIRECTORY NAME. It prints each result once it is durable, and idles when its mount has died.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import itertools

@@ -1,7 +1,5 @@
 """Local PersistentVolumes, and access to their directories from outside the pods."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

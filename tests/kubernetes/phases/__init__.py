@@ -1,7 +1,5 @@
 """The phases of the Kubernetes test, in order. Each starts and ends with a healthy cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

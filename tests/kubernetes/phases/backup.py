@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: scheduled backups, and their restore into new installations."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: a second release, installed the way that a team on OpenShift would do it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from typing import Any, Final

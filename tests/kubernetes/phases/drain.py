@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: draining a node that runs the leader, a gateway and a pod that writes to a volume."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from pathlib import Path

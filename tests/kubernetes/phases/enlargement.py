@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: enlarging the members' volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Pods mount a bucket that is filled over S3, as docs/how-to/kubernetes-volumes.md describes it."""
 
-from __future__ import annotations
-
 import copy
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Phases of the Kubernetes test: killed members, and volumes that are emptied or rolled back."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

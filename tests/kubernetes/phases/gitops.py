@@ -1,7 +1,5 @@
 """Phase of the Kubernetes test: the manual's Argo CD Application, as a second release in a namespace of its own."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

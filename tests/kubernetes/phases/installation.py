@@ -1,7 +1,5 @@
 """Phases of the Kubernetes test: installing the chart, what it runs, and installing it again."""
 
-from __future__ import annotations
-
 import aiohttp
 
 from tests.kubernetes.harness.cluster import expect

@@ -3,8 +3,6 @@
 The steps run in this process, under another driver name, against the real API server and store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools
@@ -12,7 +10,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftfs.client import AsyncClient
 from raftfs.interfaces.csi import kubernetes as api
@@ -22,9 +20,7 @@ from raftfs.interfaces.csi.volume_store import VolumeStore
 from tests.kubernetes.harness.cluster import Kubernetes, Object, expect
 from tests.kubernetes.phases.provisioning import claim, storage_class
 from tests.support.ports import free_address
-
-if TYPE_CHECKING:
-    from tests.kubernetes.scenario import KubernetesScenario
+lazy from tests.kubernetes.scenario import KubernetesScenario
 
 _NAME: Final = "interrupted"  # of the driver, the StorageClass, the namespace and the root directory
 _CLAIMS: Final = f"/api/v1/namespaces/{_NAME}/persistentvolumeclaims"

@@ -1,7 +1,5 @@
 """A part of the backup phase: the manual's off-site step, with restic and MinIO."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: the last release's chart and image are upgraded to this one's while a pod writes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -1,18 +1,14 @@
 """The life of volumes with the chart's provisioner, as docs/how-to/kubernetes-volumes.md describes it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftfs import errors
 from raftfs.client import AsyncClient
 from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, Object, expect
-
-if TYPE_CHECKING:
-    from tests.kubernetes.scenario import KubernetesScenario
+lazy from tests.kubernetes.scenario import KubernetesScenario
 
 _TOKENS_NAMESPACE: Final = "csi-raftfs-tokens"
 _PROVISIONER: Final = "app.kubernetes.io/component=provisioner"
@@ -66,7 +62,7 @@ class Tenant:
         async with AsyncClient.from_options(replace(self.admin.options, token=token, cert=None, key=None)) as client:
             try:
                 await client.admin.quotas.show(f"/volumes/{volume}")
-            except (errors.Forbidden, errors.Unauthorized):
+            except errors.Forbidden, errors.Unauthorized:
                 return False
             return True
 

@@ -1,7 +1,5 @@
 """Phases of the Kubernetes test: changing the number of members."""
 
-from __future__ import annotations
-
 from tests.kubernetes.harness.cluster import expect
 from tests.kubernetes.scenario import KubernetesScenario
 

@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: one tenant can harm neither its node nor another tenant."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Phases of the Kubernetes test: rolling upgrades to the next release."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Phases of the Kubernetes test: pods that use a volume while parts of the driver and of the store fail."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

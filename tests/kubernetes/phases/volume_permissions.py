@@ -1,7 +1,5 @@
 """A phase of the Kubernetes test: unprivileged pods write where other interfaces have written, and `df` in a pod."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import yaml

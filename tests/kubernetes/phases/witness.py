@@ -1,8 +1,6 @@
 """A phase of the Kubernetes test: two data members and a witness. The release has its own namespace, its own clients
 and its own history."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Phase of the Kubernetes test: a wrong value in ``members.config``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.kubernetes.harness.cluster import expect

@@ -1,7 +1,5 @@
 """Sends requests to a node without a socket, for tests that only inspect the response."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Two servers, with and without the fast path, and raw requests to compare them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

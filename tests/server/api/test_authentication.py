@@ -1,7 +1,5 @@
 """Whose word a node takes for a client's certificate, and what a route requires before its handler runs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

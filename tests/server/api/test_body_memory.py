@@ -1,7 +1,5 @@
 """The limit on the total memory of buffered request bodies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

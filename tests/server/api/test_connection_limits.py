@@ -1,7 +1,5 @@
 """The connection limit of a server, and idle connections that try to lock out other clients."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

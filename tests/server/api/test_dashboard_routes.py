@@ -1,7 +1,5 @@
 """The dashboard's static files, and the traffic counters behind its charts."""
 
-from __future__ import annotations
-
 import io
 import re
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """``GET /v1/cluster/doctor`` finds what ``raftfs doctor`` finds."""
 
-from __future__ import annotations
-
 import socket
 import time
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Every rejection has its error code, and no error response is plain text."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The requests of the dashboard and of monitoring read long lists in a thread, so that they do not delay others."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

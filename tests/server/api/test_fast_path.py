@@ -1,7 +1,5 @@
 """The fast path and the slow path give the same responses."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

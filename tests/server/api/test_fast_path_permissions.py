@@ -1,7 +1,5 @@
 """Reads on the fast path are authorized only once, when it takes them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from multidict import CIMultiDict

@@ -1,7 +1,5 @@
 """Reads on a node's fast path: ranges, chunks, large frames, and the number of read barriers."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Route declarations match the handlers. ``tests/system/conformance`` checks that responses match the document."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from urllib.parse import urlencode

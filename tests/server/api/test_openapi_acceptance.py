@@ -1,8 +1,6 @@
 """The server accepts what the OpenAPI document allows. Requests vary one parameter or field at a time, through the
 choices and bounds of its schema and through awkward texts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import combinations

@@ -1,7 +1,5 @@
 """``GET /v1/cluster/usage`` with older data formats and with placement, and the advice that follows from it."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A write in a frame has the same effect and response as the HTTP request that it stands for."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

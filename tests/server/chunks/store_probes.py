@@ -1,7 +1,5 @@
 """A sample chunk, and ways to drive and observe a chunk store."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

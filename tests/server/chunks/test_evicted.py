@@ -1,7 +1,5 @@
 """Eviction of replicas from the chunk store, their expiry, and their restoration."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

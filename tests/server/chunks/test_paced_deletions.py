@@ -1,7 +1,5 @@
 """A mass deletion reaches the disk in steps, or the log's next fsync would wait for all of it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.common.disk import fsync

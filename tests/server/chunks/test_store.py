@@ -1,7 +1,5 @@
 """The chunk store on a real disk."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """Fixtures that create and close clusters of unmodified PySyncObj and of raftfs members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,12 +1,9 @@
 """Round trips, messages and transactions per write and read, counted on complete members in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -20,11 +17,10 @@ from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.messages import ReadIndexAnswer
 from tests.server.consensus.harness.members import MemberGroup, running_members
 
-T = TypeVar("T")
 ROUND_TRIP_S = 0.1
 
 
-def simulate(directory: Path, scenario: Callable[[MemberGroup, str, str], Awaitable[T]]) -> T:
+def simulate[T](directory: Path, scenario: Callable[[MemberGroup, str, str], Awaitable[T]]) -> T:
     """Run ``scenario`` with a group of three members, the name of its leader, and the name of a follower."""
     loop = SimLoop()
     loop.stall_probability = 0.0

@@ -1,7 +1,5 @@
 """No single wrong clock moves the cluster time, and it keeps advancing whatever the clocks do."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

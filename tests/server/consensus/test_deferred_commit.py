@@ -1,7 +1,5 @@
 """A real leader with a real state machine, which responds before it commits its state transaction."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

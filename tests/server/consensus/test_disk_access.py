@@ -1,7 +1,5 @@
 """Real members leave all access to their logs and terms to threads."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from pathlib import Path

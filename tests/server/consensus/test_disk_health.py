@@ -1,7 +1,5 @@
 """A leader whose disk stalls without an error transfers the leadership instead of blocking the cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.limits import DISK_HANG_TIMEOUTS_MAX

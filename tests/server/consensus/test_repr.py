@@ -1,7 +1,5 @@
 """The reprs of long-lived objects, as a debugger or a failed test shows them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.consensus.log.membership import Configuration

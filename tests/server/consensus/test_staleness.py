@@ -1,7 +1,5 @@
 """A member never underestimates the staleness of its state."""
 
-from __future__ import annotations
-
 from raftfs.server.consensus.staleness import StalenessTracker
 
 

@@ -1,7 +1,5 @@
 """A member sleeps until an event occurs or a deadline is due, and misses nothing by sleeping."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Headless Chromium, driven by Selenium, for the dashboard tests."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re
@@ -101,7 +99,7 @@ class Browser:
         def attempt() -> Any:
             try:
                 return check()
-            except (StaleElementReferenceException, ElementClickInterceptedException, FileNotFoundError):
+            except StaleElementReferenceException, ElementClickInterceptedException, FileNotFoundError:
                 return None
             except WebDriverException as error:
                 if _NAVIGATION_ERROR.search(str(error)):

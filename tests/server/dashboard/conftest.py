@@ -1,7 +1,5 @@
 """Each module of dashboard tests shares one browser and one cluster with access control."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Shared by the dashboard tests: helpers to sign in and use the page."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

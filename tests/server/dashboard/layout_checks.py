@@ -1,7 +1,5 @@
 """Scripts that find layout defects in a page."""
 
-from __future__ import annotations
-
 OVERFLOW_PIXELS = (
     "const view = document.querySelector('.view:not([hidden])');"
     "return view.offsetLeft + view.scrollWidth - document.documentElement.clientWidth"

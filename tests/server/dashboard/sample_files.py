@@ -1,7 +1,5 @@
 """File contents for the tests of previews and the viewer."""
 
-from __future__ import annotations
-
 import io
 import wave
 

@@ -1,7 +1,5 @@
 """Sample files and traffic for the screenshots in the documentation."""
 
-from __future__ import annotations
-
 import colorsys
 import io
 import math

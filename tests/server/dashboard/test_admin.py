@@ -1,7 +1,5 @@
 """Tokens, S3 keys, share links, snapshots and quotas in the dashboard, also as seen with restricted permissions."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The dashboard's fields for sizes, counts and durations, compared with the command's parsers."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable

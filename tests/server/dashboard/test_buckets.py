@@ -1,7 +1,5 @@
 """Buckets, the properties of objects and new S3 keys in the dashboard, compared with what an S3 client sees."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

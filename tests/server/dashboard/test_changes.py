@@ -1,7 +1,5 @@
 """Listing and undoing one token's changes in the dashboard."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

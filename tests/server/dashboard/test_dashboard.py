@@ -3,8 +3,6 @@
 With RAFTFS_TEST_PICTURES=1, the test of themes and screen sizes writes the screenshots of the documentation.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -1,7 +1,5 @@
 """Editing text files in the dashboard: only the edited text changes, and no concurrent change is lost."""
 
-from __future__ import annotations
-
 import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select

@@ -1,7 +1,5 @@
 """The dashboard's file list: copying, the context menu, share marks and icons."""
 
-from __future__ import annotations
-
 import pytest
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys

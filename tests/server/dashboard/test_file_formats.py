@@ -1,7 +1,5 @@
 """The dashboard with data from other programs (tables, times and modes), and with requests that fail."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The dashboard's file list: large directories, search, multiple selection, links, unusual names, and the keyboard."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 

@@ -1,7 +1,5 @@
 """The grid view of the file list, with thumbnails."""
 
-from __future__ import annotations
-
 import io
 import os
 

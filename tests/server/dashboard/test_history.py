@@ -1,7 +1,5 @@
 """The dashboard's Trash and History views, previews and diffs of old versions, authors, and undo."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

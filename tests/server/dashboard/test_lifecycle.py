@@ -1,7 +1,5 @@
 """Lifecycle rules in the dashboard: the view of all rules, a folder's details, and the preview."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

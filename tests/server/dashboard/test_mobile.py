@@ -1,7 +1,5 @@
 """The dashboard on a phone: each view is reachable from the page header, and fits the screen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Administration section: who sees it, and the pages that monitor and operate a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Previews of file contents in the dashboard."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 

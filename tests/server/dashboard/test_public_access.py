@@ -1,7 +1,5 @@
 """What the dashboard says about public access, compared with what an anonymous client can read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The dashboard's session in a browser: single sign-on with real providers, tabs, and isolation from other pages."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

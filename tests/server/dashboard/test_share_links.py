@@ -1,7 +1,5 @@
 """Share links in a browser, as used by a visitor without a token."""
 
-from __future__ import annotations
-
 import io
 import os
 import zipfile

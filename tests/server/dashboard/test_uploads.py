@@ -1,7 +1,5 @@
 """Uploads from the dashboard: batches, existing files, and interruptions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

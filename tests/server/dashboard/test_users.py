@@ -1,7 +1,5 @@
 """Users and service accounts on the Tokens page, checked with the S3 requests that they can then make."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The full-window file viewer: navigation between files, images, audio, Markdown, tables and text."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

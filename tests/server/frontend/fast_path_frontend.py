@@ -1,7 +1,5 @@
 """A frontend that counts the requests on its fast path."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

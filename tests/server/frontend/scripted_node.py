@@ -1,7 +1,5 @@
 """A fake node whose responses a test controls byte by byte."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
@@ -95,7 +93,7 @@ class ScriptedNode:
                 else:
                     self.requests.append(exchange)
                     await self._script(exchange)
-        except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+        except asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError:
             pass
         finally:
             writer.transport.abort()

@@ -1,7 +1,5 @@
 """Nodes that disconnect, stall or misbehave: the errors that the client gets, and the frontend's bounded memory."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json
@@ -343,7 +341,7 @@ async def test_client_disconnect_aborts_the_forwarded_upload(open_frontend: Open
         try:
             await exchange.read_body()
             ended.set_result("whole")
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             ended.set_result("broken")
 
     async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:

@@ -1,7 +1,5 @@
 """A frontend for three nodes: requests are forwarded, and failovers are transparent to the client."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

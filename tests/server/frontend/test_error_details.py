@@ -1,7 +1,5 @@
 """A node's reason for an error reaches the caller through frontends and retries."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

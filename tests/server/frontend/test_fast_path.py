@@ -1,7 +1,5 @@
 """The frontend's fast path: which requests it accepts, and how the slow path resumes its attempts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """A node becomes the leader while it is forwarding a write."""
 
-from __future__ import annotations
-
 import json
 
 import aiohttp

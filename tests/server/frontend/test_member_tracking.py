@@ -1,7 +1,5 @@
 """A frontend forgets removed members, and avoids an address that leads to another cluster."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Small requests share one multiplexed connection to a node that supports frames."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

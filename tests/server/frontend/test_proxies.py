@@ -1,7 +1,5 @@
 """Behaviour behind a reverse proxy. ``tests/system/operations/test_reverse_proxy.py`` uses real proxies."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """A recovered cluster runs next to the old one. Once the newer term is known, the old leader is never trusted."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 

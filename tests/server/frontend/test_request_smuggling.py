@@ -1,7 +1,5 @@
 """Request smuggling: a frontend never forwards an ambiguously framed request that hides a second one."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Large PUTs during which the leader changes."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

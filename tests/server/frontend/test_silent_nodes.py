@@ -1,7 +1,5 @@
 """A node that falls silent in the middle of a body: the frontend waits while it is alive, but never without a limit."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

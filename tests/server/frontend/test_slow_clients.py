@@ -1,7 +1,5 @@
 """Slow clients of a frontend: their data waits on disk, and the time that they take is not the server's."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random

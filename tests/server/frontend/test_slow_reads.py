@@ -1,7 +1,5 @@
 """A read is sent only once to a slow but live node, and is cancelled there when its client disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

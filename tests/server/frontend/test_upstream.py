@@ -1,7 +1,5 @@
 """Malformed, unsolicited and oversized responses from nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Watches through a frontend: the event stream, reconnection, and the isolation of slow or broken watchers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

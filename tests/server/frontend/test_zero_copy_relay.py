@@ -1,7 +1,5 @@
 """Large responses that the kernel relays from a node's socket to the client's."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

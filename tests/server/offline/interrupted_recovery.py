@@ -1,7 +1,5 @@
 """Interrupts a recovery at a chosen fsync, and checks the recovered node."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds data directories of stopped nodes, with the same components that a node uses."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """fsck reports what is corrupt, and its repair leaves a directory that can rejoin, even if a crash interrupts it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """``raftfs recover``: its output, prompts and exit codes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Recovery loses no data, at whichever step a crash or power loss interrupts it: the next start or try completes it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The survey that a dry run prints is accurate and complete."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

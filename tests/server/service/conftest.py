@@ -1,7 +1,5 @@
 """Provides an in-process cluster of three nodes for each test."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Sets and measures the disk space of in-memory members."""
 
-from __future__ import annotations
-
 import os
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Helpers that set the placement table of an in-process cluster, and store chunks on chosen members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import count
 

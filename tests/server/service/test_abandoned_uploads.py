@@ -1,7 +1,5 @@
 """The leader aborts the uploads that nobody can resume, and no others."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Who a node takes the caller for, and what it does without one."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import Forbidden, Unauthorized

@@ -1,7 +1,5 @@
 """``WeightedSemaphore`` and ``Throttle``: limits hold, waiters are served in order, and cancellation leaks nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """A leader with a hard disk bounds the bulk commands in the log, so that other requests do not queue behind them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A node reads and writes chunks in two thread pools of fixed size."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

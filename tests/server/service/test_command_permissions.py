@@ -1,7 +1,5 @@
 """The permissions of each command: the listed ones are enough, and none of them can be left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Members with full disks, on small real file systems and on simulated volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

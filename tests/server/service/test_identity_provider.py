@@ -1,7 +1,5 @@
 """A node's client for an identity provider: JWT verification, key rotation, and providers that misbehave."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Backfill, garbage collection and cluster status."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Credentials that expire, change or are revoked while a request is in progress."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

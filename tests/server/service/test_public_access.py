@@ -1,7 +1,5 @@
 """Whether a path is public is decided on the current state, because the S3 gateway enforces private ACLs by it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import Forbidden, Unauthorized, Unavailable

@@ -1,7 +1,5 @@
 """The per-token request rate limit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

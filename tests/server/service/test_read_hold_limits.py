@@ -1,7 +1,5 @@
 """The bounds on a node's read holds, which clients could otherwise make grow without end."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

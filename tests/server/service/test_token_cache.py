@@ -1,7 +1,5 @@
 """The cache of tokens must not outlast a change of a token."""
 
-from __future__ import annotations
-
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Grant, TokenCreate, TokenRevoke
 from tests.support.three_services import FakeCluster

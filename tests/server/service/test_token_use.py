@@ -1,7 +1,5 @@
 """Each token's last use: noted by any node, and recorded in batches by the leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import RaftfsError

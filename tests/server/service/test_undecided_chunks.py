@@ -1,7 +1,5 @@
 """A proposal that has timed out may still be committed, so its chunk must outlast any number of grace periods."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

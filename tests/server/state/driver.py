@@ -1,7 +1,5 @@
 """Drives a state machine as a node does: applies entries one by one, with a reader on the same database."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import TracebackType

@@ -1,7 +1,5 @@
 """Sets lifecycle rules, lets time pass and applies the rules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.fault_injection.simulation.checks.tables import check_tables

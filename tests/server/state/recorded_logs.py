@@ -1,7 +1,5 @@
 """The file format of the recorded logs since format 5, and the hashes with which they compare tables and results."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import sqlite3

@@ -4,8 +4,6 @@ usage: replay.py STATE ENTRIES [FORMAT]. ENTRIES is a MessagePack list of lists 
 of a new database. Prints each index once its entry is applied, and finally the state hash.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Dumps a state database in a form that is equal on all nodes, with pack locations resolved to their bytes."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The reports of backups in the replicated state."""
 
-from __future__ import annotations
-
 from raftfs import limits
 from raftfs.server.state.commands import Code, ReportBackup, SetClock
 from raftfs.server.state.files.backup_reports import load_backup_reports

@@ -1,7 +1,5 @@
 """The size of the WAL follows the speed of the disk."""
 
-from __future__ import annotations
-
 import itertools
 import os
 

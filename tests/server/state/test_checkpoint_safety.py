@@ -1,7 +1,5 @@
 """A checkpoint allows deleting the Raft log, so it must make the state durable however it is paced."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from contextlib import ExitStack

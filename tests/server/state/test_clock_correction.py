@@ -1,7 +1,5 @@
 """Setting the state's time back after wrong clocks moved it ahead must not make anything expire early."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

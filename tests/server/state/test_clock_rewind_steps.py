@@ -1,7 +1,5 @@
 """In a large state, ``SetClock`` leaves most corrections to ``Prune``, with the same result."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

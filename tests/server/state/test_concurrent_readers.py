@@ -1,7 +1,5 @@
 """Readers that run concurrently with the writer see whole entries, in order, and never block or fail."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

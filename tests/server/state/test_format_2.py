@@ -1,7 +1,5 @@
 """The features of data format 2: files composed from existing chunks, and S3 access keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

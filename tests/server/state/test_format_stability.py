@@ -1,7 +1,5 @@
 """The rules of a format must never change, or nodes with different releases would diverge on the same log."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The active data format: how it is first chosen, how it is switched, and which commands it allows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each invariant of the tables detects a planted corruption. The random tests rely on them after every command."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import sqlite3

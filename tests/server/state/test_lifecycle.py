@@ -1,7 +1,5 @@
 """Lifecycle rules in the state machine. ``run_pass`` does what the leader's worker does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

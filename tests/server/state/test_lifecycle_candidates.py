@@ -1,7 +1,5 @@
 """The walk of a lifecycle pass skips nothing that is due, from whichever position it resumes."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 

@@ -1,7 +1,5 @@
 """What lifecycle rules leave of a history. Above all, a delete marker stays while it hides any version."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

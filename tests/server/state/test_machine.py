@@ -1,7 +1,5 @@
 """Applying entries, restarts, the state hash, database corruption and full disks."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -3,8 +3,6 @@
 The second half plants one bug at a time in the state machine, and checks that the comparison detects it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks that depend on a command's token: ownership, fair shares of limits, and the expiry of share links."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every released format has recordings, and they are complete. ``test_format_stability.py`` replays the logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Annotated, get_args

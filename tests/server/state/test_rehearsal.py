@@ -1,7 +1,5 @@
 """A rehearsal does what the state machine would do, and leaves no trace."""
 
-from __future__ import annotations
-
 from itertools import count
 from pathlib import Path
 

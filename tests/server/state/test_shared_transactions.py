@@ -1,7 +1,5 @@
 """Entries of plain writes share their buffers and, on a leader, a deferred commit. Neither may change the state."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from contextlib import closing

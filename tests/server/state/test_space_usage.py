@@ -1,7 +1,5 @@
 """What keeps the stored bytes alive. Each byte is counted once, with all of its holders."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 

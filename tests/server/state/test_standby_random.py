@@ -1,7 +1,5 @@
 """No client command changes the replicated paths of a standby, whatever its kind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

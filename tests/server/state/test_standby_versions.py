@@ -1,7 +1,5 @@
 """Version IDs and kept versions on a standby, whatever the release of its replicator."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tables that would otherwise grow for as long as a cluster runs. ``tests/system/aging`` looks for more of them."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """A scattered checkpoint is spread over time. Here, each page counts as a region, so that the database can be small."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 import time

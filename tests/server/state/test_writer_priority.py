@@ -1,7 +1,5 @@
 """Low-priority work pauses for the state machine, but is never starved by it."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 

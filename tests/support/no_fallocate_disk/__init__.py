@@ -1,7 +1,5 @@
 """A disk on which ``fallocate`` reserves nothing."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

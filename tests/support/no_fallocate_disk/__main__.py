@@ -4,8 +4,6 @@
 but not shorten them, like a small btrfs. In mode ``folded``, all names are converted to lower case.
 """
 
-from __future__ import annotations
-
 import ctypes.util
 import errno
 import os

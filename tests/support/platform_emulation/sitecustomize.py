@@ -7,8 +7,6 @@ Modules of raftfs and its tests see only the standard library modules and names 
 which is part of mypy. Everything else, such as paths and the file system, behaves as on this machine.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import errno

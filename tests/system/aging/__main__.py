@@ -3,8 +3,6 @@
 Exits with 1 if a series keeps growing, an operation fails or a server logs an error. Needs FUSE and gcc.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -1,7 +1,5 @@
 """Manual and scheduled administration tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import ssl

@@ -4,8 +4,6 @@ The wall clock and the monotonic clock advance together, as if the machine had b
 alone would age nothing, because the cluster distrusts such a step and suspends its expiry.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

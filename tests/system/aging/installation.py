@@ -1,8 +1,6 @@
 """The processes that age: three nodes with TLS and access control, a frontend, S3 and WebDAV gateways, two mounts, and
 a standby with its replicator."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Measures tables, directories and processes. Tables and files are enumerated, so new ones are judged too."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

@@ -1,18 +1,13 @@
 """Leaks that the verdict must find. As a program, this is ``raftfs`` with a thread that leaks every day."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from raftfs_cli.main import main
-
-if TYPE_CHECKING:
-    from tests.system.aging.installation import Installation
+lazy from tests.system.aging.installation import Installation
 
 _DAY_S = 86_400
 _PAUSE_S = 0.05  # short, or one pass more or less in a measurement would hide the growth

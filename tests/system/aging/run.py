@@ -1,7 +1,5 @@
 """Runs the simulated days, prints the series, and collects the findings."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

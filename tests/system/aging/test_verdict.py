@@ -1,7 +1,5 @@
 """The verdict accepts what healthy series do, and rejects leaks."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

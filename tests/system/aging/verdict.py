@@ -1,7 +1,5 @@
 """Decides whether a series of measurements has leveled off."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import linear_regression, mean, median
 from typing import NamedTuple

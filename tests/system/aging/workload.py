@@ -1,7 +1,5 @@
 """What applications do on one day. Names and bytes are new every day, but the amount of live data is constant."""
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import os

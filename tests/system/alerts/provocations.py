@@ -1,7 +1,5 @@
 """The cause of each critical alert, as a context manager. Leaving it applies the remedy that the alert recommends."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

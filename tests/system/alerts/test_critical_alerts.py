@@ -1,7 +1,5 @@
 """Each critical alert fires on its cause, and clears after its remedy."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

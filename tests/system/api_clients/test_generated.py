@@ -1,7 +1,5 @@
 """Clients that are generated from ``/openapi.json`` with default options do an application's everyday work."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A page on another origin uses the HTTP API in Chromium."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Runs new seeds of the client fault test for some minutes, or repeats one seed and prints its log."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

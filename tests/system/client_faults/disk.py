@@ -3,8 +3,6 @@
 The servers' power-cut file system does not serve here, because clients also need links and ``syncfs``.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

@@ -1,7 +1,5 @@
 """The faults that can strike a command."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from enum import Enum

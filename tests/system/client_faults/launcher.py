@@ -4,8 +4,6 @@ It reads a ``Launch`` from each line of standard input, and prints a line for ea
 ``started PID``, ``stopped 0`` when it has stopped itself at the point of its fault, and ``exited STATUS``.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import itertools

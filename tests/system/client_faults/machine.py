@@ -1,7 +1,5 @@
 """A client machine: runs ``raftfs`` commands whose files and state are on one disk, and applies faults to them."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Runs one seed of a scenario: a round of changes, faults and repeated commands for each kind of fault."""
 
-from __future__ import annotations
-
 import random
 import secrets
 import tempfile

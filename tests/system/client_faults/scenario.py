@@ -1,7 +1,5 @@
 """The base class of scenarios, and helpers for their checks."""
 
-from __future__ import annotations
-
 import importlib
 import itertools
 import pkgutil

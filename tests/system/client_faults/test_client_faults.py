@@ -1,7 +1,5 @@
 """Runs one seed of each scenario, and checks that the planted bugs are detected. Run the package for more seeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 

@@ -6,8 +6,6 @@ seeded random ones. The exit code is 0 if every response was as documented and n
 error.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """schemathesis hooks for the rules that the OpenAPI document cannot express."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import schemathesis

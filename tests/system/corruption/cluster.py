@@ -1,7 +1,5 @@
 """Real in-process nodes whose data directories can be restored and corrupted, and a ledger of acknowledged writes."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random
@@ -123,7 +121,7 @@ class NodeGroup:
                 if answer.status in (200, 201):
                     ledger.acknowledged[path] = data
                 return answer.status in (200, 201)
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return False
 
     async def get(self, name: str, path: str, consistency: str) -> bytes | int:
@@ -133,7 +131,7 @@ class NodeGroup:
             async with self.http.get(url) as answer:
                 data = await answer.read()
                 return data if answer.status == 200 else answer.status
-        except (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError):
+        except aiohttp.ClientConnectionError, aiohttp.ClientPayloadError:
             return NO_RESPONSE
 
     async def status(self, name: str) -> dict[str, Any]:

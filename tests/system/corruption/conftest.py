@@ -1,7 +1,5 @@
 """Runs the tests of corruption on several file systems."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

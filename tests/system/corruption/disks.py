@@ -1,7 +1,5 @@
 """The file system on which a test corrupts data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

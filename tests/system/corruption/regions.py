@@ -1,7 +1,5 @@
 """The corruptions that tests inject into a data directory: four kinds, in each structural region of each file."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 import struct

@@ -1,7 +1,5 @@
 """Corrupt or missing chunk files on one node are never served, and are repaired from a peer."""
 
-from __future__ import annotations
-
 import http.client
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A node whose database has valid checksums but different content is detected by its state hashes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from pathlib import Path

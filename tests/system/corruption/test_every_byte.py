@@ -8,8 +8,6 @@ A seeded sample of the corruptions is tested. ``RAFTFS_TEST_DAMAGE=500`` sets th
 ``RAFTFS_TEST_DAMAGE=all pytest -m deep tests/system/corruption`` tests all of them, which takes hours.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """``fsck`` and ``recover`` on chunks that only a locked version or a locked snapshot uses."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

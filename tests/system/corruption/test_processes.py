@@ -1,7 +1,5 @@
 """A few corruptions with real processes: a node that cannot recover names the file and exits with a non-zero code."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """What only real file systems show: unreadable blocks in special places, failed disks, and large folios."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

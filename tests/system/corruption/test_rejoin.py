@@ -1,7 +1,5 @@
 """One stopped node of three is corrupted. It fails to start, is repaired with fsck, and rejoins during writes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

@@ -1,8 +1,6 @@
 """``raftfs fsck`` on a running cluster finds corruption on several disks, and repairs whatever has an intact
 replica."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

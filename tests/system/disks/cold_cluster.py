@@ -1,7 +1,5 @@
 """Real nodes on the test's event loop and on one slow disk, whose caches a test can empty."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -4,8 +4,6 @@ The disk serves a request only when the loop tells it to. Threads therefore get 
 for the disk, or for a thread that does, is deadlocked. A watchdog records its stack, and frees it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

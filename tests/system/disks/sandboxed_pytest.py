@@ -3,8 +3,6 @@
 Many tests have nodes in their own process, so all of pytest is confined. One thread remains root, to provide the disks.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

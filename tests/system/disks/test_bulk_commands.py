@@ -1,7 +1,5 @@
 """The log does not wait for the disk reads of a bulk command, and no request waits for those of a follower."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import resource

@@ -1,7 +1,5 @@
 """No background job makes the event loop wait for the disk while it has work. Each scenario proves that work."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Downloads of large files that are not cached."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import deque

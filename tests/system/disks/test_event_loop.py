@@ -1,7 +1,5 @@
 """The event loop never waits for the disk: not for any route, and not for any background job."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import operator

@@ -1,7 +1,5 @@
 """The tests of slow disks also pass where a deployed node runs: as the service user, in its sandbox, and with CUBIC."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

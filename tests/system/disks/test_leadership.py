@@ -1,7 +1,5 @@
 """Who leads a cluster of real nodes whose disks are slow or hang."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The slow disk itself: other tests rely on its delays, counters, eviction and cleanup."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

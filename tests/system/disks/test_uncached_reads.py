@@ -1,7 +1,5 @@
 """What clients see of a node whose data is not cached."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

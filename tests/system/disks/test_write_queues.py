@@ -1,7 +1,5 @@
 """Bulk writers keep the disk's queue short. These tests count bytes: a busy machine only makes the windows smaller."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

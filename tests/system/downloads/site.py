@@ -1,7 +1,5 @@
 """Three nodes and their gateways as processes, with TLS and access control."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import re

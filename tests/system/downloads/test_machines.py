@@ -1,7 +1,5 @@
 """Downloads on three machines, which are network namespaces. As in the playbooks, all gateways name all members."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

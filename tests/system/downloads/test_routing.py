@@ -1,7 +1,5 @@
 """Which node sends the bytes of a download. All share this machine, so the gateways' only endpoint, n2, is nearest."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterator

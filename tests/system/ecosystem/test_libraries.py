@@ -1,8 +1,6 @@
 """Popular data libraries reading and writing through raftfs://, against a real cluster. The libraries are large, so
 they have their own environment: ``scripts/deep.sh data``."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Data libraries on the S3 gateway, through s3fs (which most of them use) and pyarrow's native S3 client."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pandas

@@ -1,7 +1,5 @@
 """``python -m tests.system.exposure``: run episodes with consecutive seeds. Exits with 1 if one finds a difference."""
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """Compares what a client without credentials really gets with the model."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from tests.system.exposure.deployment import CONFIDENTIAL, Site

@@ -1,7 +1,5 @@
 """A source for ``raftfs import`` with AWS's ACLs, which MinIO lacks."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Iterator

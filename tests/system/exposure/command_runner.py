@@ -1,7 +1,5 @@
 """Runs many ``raftfs`` commands in one worker process, which saves the start-up time of each."""
 
-from __future__ import annotations
-
 import io
 import multiprocessing
 import os

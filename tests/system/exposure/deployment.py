@@ -1,7 +1,5 @@
 """The processes under test: a cluster with access control and an S3 gateway, and a spare one for copies of it."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """The ways in which a cluster can differ from the model."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

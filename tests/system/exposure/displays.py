@@ -1,7 +1,5 @@
 """Compares what raftfs says about public access with the model: in its commands, and in S3's ACLs and policies."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The S3 documents that the checker writes and reads: bucket policies and ACLs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

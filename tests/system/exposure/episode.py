@@ -1,7 +1,5 @@
 """One sequence of steps on two new bucket names: the model, and what later steps refer to."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The model does not predict which files exist, because other checkers do that. It is told the tree after each step.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

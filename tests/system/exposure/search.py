@@ -1,7 +1,5 @@
 """Runs random episodes, and compares the cluster with the model after each step."""
 
-from __future__ import annotations
-
 import random
 import shlex
 from collections import Counter

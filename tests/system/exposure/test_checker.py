@@ -1,7 +1,5 @@
 """A short run of the checker; ``python -m tests.system.exposure`` runs it for longer."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

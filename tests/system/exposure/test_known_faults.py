@@ -1,7 +1,5 @@
 """The checker finds each kind of fault of release 0.6.0."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A write that fails, or whose client or server goes away, leaves nothing behind that nobody could resume."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

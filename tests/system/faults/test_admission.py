@@ -1,7 +1,5 @@
 """Real servers whose node has stopped, under requests that do not wait for each other."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -5,8 +5,6 @@ work for its next call. A scenario prepares an operation, passes it to ``trial.c
 to it. It runs once for each point, until the operation ends without having been cancelled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -27,7 +25,7 @@ from raftfs import AsyncClient, Slice, Transaction, UnfinishedUpload, limits
 from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.threads import CLIENT_THREADS
-from raftfs.common.lazy_imports import import_lazy_modules
+from raftfs.common.lazy_imports import resolve_lazy_imports
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.thread_pool import SERVER_THREADS, ThreadPool
 from raftfs.copying import backup
@@ -497,7 +495,7 @@ _ARGUMENTS: Final[dict[str, Any]] = {
 
 def client_operations() -> dict[str, Callable[[AsyncClient], Callable[..., Any]]]:
     """Return the name of each operation of the client, and a function that finds its method."""
-    import_lazy_modules()
+    resolve_lazy_imports()
     found: dict[str, Any] = {
         name: partial(lambda name, fs: getattr(fs, name), name)
         for name in asynchronous_methods(AsyncClient)

@@ -1,7 +1,5 @@
 """Real nodes on outdated data directories: a restored backup, a clone, and a member that missed membership changes."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

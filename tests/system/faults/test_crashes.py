@@ -1,8 +1,6 @@
 """kill -9 of the leader, a follower or all nodes during writes. No acknowledged write may be lost, no partial write may
 be visible, and the cluster must recover without intervention."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

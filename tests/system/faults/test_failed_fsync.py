@@ -1,7 +1,5 @@
 """After a failed fsync, the process exits immediately with a distinct code and message, and never retries the fsync."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

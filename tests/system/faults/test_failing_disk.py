@@ -5,8 +5,6 @@ thinly provisioned on another file system. When that one is full, the kernel rep
 read-only, as it does when hardware fails.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

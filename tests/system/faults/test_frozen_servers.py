@@ -1,8 +1,6 @@
 """A frozen server (SIGSTOP) keeps its connections open but never responds, so it is harder to detect than a dead
 one."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -3,8 +3,6 @@
 Requires permission to mount small disks; otherwise the tests are skipped with a message.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -1,7 +1,5 @@
 """On a really full disk, the commands say what uses it, and following their advice makes writes possible again."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

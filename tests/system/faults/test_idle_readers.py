@@ -1,7 +1,5 @@
 """An idle open file keeps its version through pruning and server faults, and only for as long as it is open."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

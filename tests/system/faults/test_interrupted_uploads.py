@@ -1,7 +1,5 @@
 """Large uploads that are interrupted at every hop resume without resending durable data, as measured on the wire."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

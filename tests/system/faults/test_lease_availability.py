@@ -1,7 +1,5 @@
 """Leases survive what the cluster survives, and a holder stops before another one starts."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Clients that wait for a lease keep their order through any server, also when the leader or a waiter dies."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

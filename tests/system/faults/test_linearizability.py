@@ -1,7 +1,5 @@
 """Concurrent reads and writes of one file through different nodes must be linearizable."""
 
-from __future__ import annotations
-
 import http.client
 import secrets
 import threading
@@ -66,7 +64,7 @@ class _HistoryRecorder:
             response = put(url, self._path, call.value.encode())
         except ConnectionRefusedError:
             return None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return Operation(call, None, begin, NEVER, endpoint)
         outcome = classify(response)[0]
         if outcome == "refused":
@@ -80,7 +78,7 @@ class _HistoryRecorder:
         begin = time.monotonic()
         try:
             response = get(url, self._path)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return None
         if response.status not in (200, 404):
             assert response.status in (503, 504), str(response)

@@ -1,8 +1,6 @@
 """Clients that disconnect, send malformed requests or do not speak HTTP get a clear error or a closed connection. No
 partial data becomes visible, and nothing leaks on disk, in the log, in memory or as open files."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import secrets

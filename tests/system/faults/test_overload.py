@@ -1,7 +1,5 @@
 """On an overloaded machine, responses may be slow or be rejections, but they are never wrong."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import subprocess

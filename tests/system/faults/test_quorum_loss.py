@@ -1,7 +1,5 @@
 """With one of three servers left: which requests it still serves, which it must reject, and how quickly."""
 
-from __future__ import annotations
-
 import random
 from concurrent.futures import ThreadPoolExecutor
 

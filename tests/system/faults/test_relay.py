@@ -1,7 +1,5 @@
 """Relayed chunks between real nodes, judged by the bytes that cross each link."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -1,7 +1,5 @@
 """A store is restored from an older disk image and reuses revision numbers. Its clients detect the rollback."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

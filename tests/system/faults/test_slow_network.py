@@ -1,7 +1,5 @@
 """Real nodes, a frontend and the client library, with slow links between the members."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

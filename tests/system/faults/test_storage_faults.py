@@ -1,7 +1,5 @@
 """A real leader that cannot store chunks hands over, names the cause, and recovers when the cause is gone."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """``transact`` in a real cluster: transfers between accounts while leaders are killed, and limited permissions."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

@@ -1,7 +1,5 @@
 """A watch through the frontend receives every event once and in order, despite concurrent writes and leader kills."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -3,8 +3,6 @@
 Requires permission to mount a small tmpfs; otherwise the tests are skipped with a message.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

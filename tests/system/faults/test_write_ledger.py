@@ -1,7 +1,5 @@
 """Tests of the write ledger itself: it accepts valid outcomes and detects planted violations."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.clusters import run_cluster

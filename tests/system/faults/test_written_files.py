@@ -1,7 +1,5 @@
 """Open files and streams survive the death of a server and a stopped process, through every Python interface."""
 
-from __future__ import annotations
-
 import io
 import random
 import signal

@@ -1,7 +1,5 @@
 """Run the fuzzer for longer: ``python -m tests.system.fuzz [TARGET ...] --seconds 600 --seed 7``."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import secrets

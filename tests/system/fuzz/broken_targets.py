@@ -1,7 +1,5 @@
 """Fuzz targets with planted bugs, which the fuzzer must find."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

@@ -1,7 +1,5 @@
 """Fuzz targets for a node's files on disk. See ``targets`` for the interface of a target."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fuzz targets over real sockets: requests to a node, and responses to a frontend or a client."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

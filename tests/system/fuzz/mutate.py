@@ -1,7 +1,5 @@
 """Mutations of valid inputs: flipped bits, deleted, duplicated or spliced ranges, and extreme lengths."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 

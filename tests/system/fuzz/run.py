@@ -1,7 +1,5 @@
 """Runs one fuzz target on its corpus and on seeded mutations of it, and saves a failing input to a file."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 import tempfile

@@ -1,8 +1,6 @@
 """Seed inputs: valid data from the current encoders, and the corpus. The corpus holds earlier valid data (``real-*``,
 written by ``python -m tests.system.fuzz.seeds``) and every input that has exposed a bug (``found-*``)."""
 
-from __future__ import annotations
-
 import json
 import struct
 import tempfile

@@ -1,8 +1,6 @@
 """Fuzz targets. Each is a context manager that yields an oracle: a function that takes bytes and raises AssertionError
 if the parser misbehaves. The parser is a parameter, so that tests can substitute a broken one."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools
@@ -149,7 +147,7 @@ def handshake_target(transport: type[PeerTransport] = PeerTransport) -> Iterator
             async with asyncio.timeout(20):
                 (length,) = struct.unpack(">I", await reader.readexactly(4))
                 return msgspec.msgpack.decode(await reader.readexactly(length), type=PeerWelcome)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return None
         finally:
             writer.close()

@@ -1,7 +1,5 @@
 """A short fuzzing run of every target, and proof that each oracle detects a deliberately broken parser."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import get_args

@@ -1,8 +1,6 @@
 """The fuzz targets driven by hypothesis, which shrinks failing inputs. An input is a mutated corpus entry or a few
 random bytes."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The oracle type and the scratch directory that fuzz targets share."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Runs programs against one node, with TLS and a host name, so that they need all parts of the client."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """Unpickled clients, filesystems and files share their connections, but each is closed by itself."""
 
-from __future__ import annotations
-
 import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor

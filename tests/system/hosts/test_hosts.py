@@ -1,7 +1,5 @@
 """The same workload runs in each host that docs/how-to/hosts.md lists. None may hang, warn or leave anything behind."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """What a program's signal handler raises reaches the program, and its exit disturbs none of its threads."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.system.hosts.conftest import Launcher

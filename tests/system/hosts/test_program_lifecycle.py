@@ -1,7 +1,5 @@
 """The clients work at every point of a program's life: in log handlers, in many event loops, and while it exits."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.testing import LocalCluster

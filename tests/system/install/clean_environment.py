@@ -1,7 +1,5 @@
 """Runs programs without the settings of the development environment."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

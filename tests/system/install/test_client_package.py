@@ -1,7 +1,5 @@
 """The package raftfs-client, built from a git URL and installed into an empty environment."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Installs raftfs as the manual says: from a git URL into an empty environment."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``make run`` in a fresh clone starts, serves and stops on Ctrl-C, also a second time and after the clone moves."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Clients and local clusters on macOS, emulated on Linux by tests/support/platform_emulation."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 At the first difference, it shrinks the sequence, prints it, saves it for --replay, and exits with 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -4,8 +4,6 @@ Each line of standard input is a JSON object with ``arguments``, ``environment``
 that the command prints. The response is a line with the exit code.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

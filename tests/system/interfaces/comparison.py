@@ -1,7 +1,5 @@
 """Compares the store with the model, and records the identifiers that the store has chosen."""
 
-from __future__ import annotations
-
 import re
 
 from raftfs.models import Entry

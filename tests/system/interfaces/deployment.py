@@ -4,8 +4,6 @@ The frontend and the gateways have two workers each. The S3 gateways read the fi
 disk cache. Environment variables select the first two, because the checker also runs release 0.2.0, which ignores them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

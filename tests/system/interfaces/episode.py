@@ -1,7 +1,5 @@
 """Runs a sequence of steps in a new bucket, and compares the store with the model after each."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 from collections import Counter
@@ -127,7 +125,7 @@ class Episode:
         # In this order, because the operation can take effect between the two comparisons, but cannot be undone.
         try:
             compare(self._patient, self.model, read_all=True)
-        except (Difference, OSError):
+        except Difference, OSError:
             compare(self._patient, predicted, read_all=True)
             self.model = predicted
             return True

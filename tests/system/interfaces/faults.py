@@ -1,7 +1,5 @@
 """Faults that strike just before or during an operation."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

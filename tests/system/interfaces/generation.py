@@ -1,7 +1,5 @@
 """Draws random steps that are possible in the model's state."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, fields

@@ -4,8 +4,6 @@ Paths are relative to the bucket. A directory counts only while it contains a fi
 whether they remove empty directories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

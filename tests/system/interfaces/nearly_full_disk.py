@@ -1,7 +1,5 @@
 """A disk that another program keeps nearly full, whatever the nodes write and delete."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Runs the checker on an older release, or on an edited copy of this code."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The ways in which a step can go wrong."""
 
-from __future__ import annotations
-
 
 class Difference(Exception):
     """The store did something that the model does not allow. Shrinking preserves ``kind``."""

@@ -1,7 +1,5 @@
 """Runs episodes until one fails, and shrinks that one."""
 
-from __future__ import annotations
-
 import json
 import time
 import traceback

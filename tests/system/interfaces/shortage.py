@@ -1,7 +1,5 @@
 """Episodes on a nearly full disk, in which readers stay open until the history behind them is pruned for space."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Shortens a failing sequence, by removing steps and then faults for as long as it still fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A step of a sequence, and its forms for people and for replaying."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from typing import Any
 

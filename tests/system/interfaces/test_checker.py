@@ -1,7 +1,5 @@
 """A short run of the checker; ``python -m tests.system.interfaces`` runs it for longer."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.interfaces.mount.conftest import skip_unless_mountable

@@ -1,7 +1,5 @@
 """The checker finds the bugs of release 0.2.0, and shrinks each to a few steps."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Short runs of the checker on a nearly full disk, with and without planted bugs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The parts of the nemesis that do not need root: the schedule, file bodies, clock checks and the command."""
 
-from __future__ import annotations
-
 import email.utils
 import json
 import time

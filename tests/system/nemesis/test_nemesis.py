@@ -3,8 +3,6 @@
 They need root and take minutes: ``scripts/deep.sh planted``.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

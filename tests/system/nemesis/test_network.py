@@ -3,8 +3,6 @@
 Only lower bounds on durations are asserted, which a busy machine cannot violate.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """Three machines, which are network namespaces. The test itself is a fourth, on which no fault applies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

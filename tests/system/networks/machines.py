@@ -1,7 +1,5 @@
 """Configures and inspects the network stacks of a ``Site``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from typing import Any

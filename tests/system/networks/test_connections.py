@@ -1,7 +1,5 @@
 """Connections survive a firewall's idle timeout, and those between members use BBR where the kernel allows it."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

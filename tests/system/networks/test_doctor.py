@@ -1,7 +1,5 @@
 """``raftfs doctor`` distinguishes a path that drops full-sized packets from a slow one."""
 
-from __future__ import annotations
-
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Runs a reverse proxy with the configuration from the manual."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Keeps the Raft log short, so that a member that falls behind needs a state transfer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -4,8 +4,6 @@
 and disks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs the recipes of docs/operations/disks.md on loop devices."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

@@ -1,7 +1,5 @@
 """On an idle cluster of real processes, forgotten bytes are erased from all data directories, including the log."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import subprocess

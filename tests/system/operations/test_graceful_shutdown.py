@@ -1,7 +1,5 @@
 """A leader that is stopped gracefully (SIGTERM) transfers leadership first, and no write is lost."""
 
-from __future__ import annotations
-
 import re
 
 from raftfs.testing import LocalCluster

@@ -1,7 +1,5 @@
 """boto3 behind a real HAProxy: the request that follows an early rejection must not be taken for the missing body."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """History retention on real disks: old versions are deleted from every node, unless a snapshot pins them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """Large data: a gigabyte through every server in bounded memory, and a tree of real files through the CLI."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

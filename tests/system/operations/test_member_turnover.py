@@ -1,7 +1,5 @@
 """Idle clients, frontends and gateways that were started with one member outlive it."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Membership changes under load: adding and removing members, replacing a lost disk, and rejecting non-members."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

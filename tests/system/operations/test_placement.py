@@ -1,7 +1,5 @@
 """Large files with a replication factor: writes, rebalancing, reads and node losses."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Recovery after two of three nodes are lost for good: the survivor's report, and rebuilding the cluster from it."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random
@@ -149,7 +147,7 @@ def _accepts_writes(url: str) -> bool:
     """Return True if this node accepts a write as leader, without forwarding it."""
     try:
         return send(url, "PUT", "/v1/files/old?forward=never", body=b"of the old members").status in (200, 201)
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False  # it is still starting
 
 

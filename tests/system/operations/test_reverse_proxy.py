@@ -1,7 +1,5 @@
 """Runs the configurations of docs/operations/reverse-proxy.md in real nginx, Caddy and Traefik."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import os

@@ -1,7 +1,5 @@
 """The shipped systemd units allow what the servers need, and a node reports what another sandbox withholds."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

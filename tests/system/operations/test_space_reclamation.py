@@ -1,7 +1,5 @@
 """Every node reclaims the space of deleted files: the live data is written and deleted fifty times."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

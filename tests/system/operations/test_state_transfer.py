@@ -1,7 +1,5 @@
 """A member that lags beyond the start of the log receives a state snapshot, and then the remaining entries."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -4,8 +4,6 @@ Exits with 1 after an election, a lost lease, a client error, early pruning, an 
 of the doctor. Needs root, FUSE, Prometheus and an otherwise idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """What applications and operators do during the day. Each activity has its own thread, and raises if anything fails."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import ssl

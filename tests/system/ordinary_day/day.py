@@ -1,7 +1,5 @@
 """Runs the activities, and collects everything that should not have happened."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Iterator, Mapping

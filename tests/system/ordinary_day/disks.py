@@ -1,7 +1,5 @@
 """The disks of the nodes: ext4 on sparse images, so that space which is only allocated costs nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -2,8 +2,6 @@
 have TLS and access control, and none has a timer that is shortened or extended for the test. The servers and the mount
 run in the sandboxes of their systemd units."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The verdict of the ordinary day can fail, for each kind of incident."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A correct node that spreads even small checkpoints over time, as others do only with a large database."""
 
-from __future__ import annotations
-
 import sys
 
 from raftfs import limits

@@ -3,8 +3,6 @@
 It prints ``syncing COUNT`` and ``synced COUNT`` for each group, and ``stored DIGEST`` for each acknowledged chunk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The pytest marks for tests that mount a file system."""
 
-from __future__ import annotations
-
 import pytest
 
 NEEDS_ROOT = [pytest.mark.deep, pytest.mark.timeout(1200)]

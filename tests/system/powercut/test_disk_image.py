@@ -1,7 +1,5 @@
 """The disk model without a kernel: which data may survive a power cut, and which must."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from pathlib import Path

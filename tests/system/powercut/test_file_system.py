@@ -1,8 +1,6 @@
 """The mounted file system without raftfs: synced data survives a power cut, and unsynced data is lost or torn, even if
 the kernel had cached it."""
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os

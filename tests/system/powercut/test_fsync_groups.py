@@ -1,7 +1,5 @@
 """Power cuts in the middle of large fsync groups. The files of the cluster's workload are too short to form them."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 They need root and FUSE, and take minutes: ``scripts/deep.sh power``.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

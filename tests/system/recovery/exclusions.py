@@ -1,7 +1,5 @@
 """The only fields that may differ in a copy, each with its reason."""
 
-from __future__ import annotations
-
 from tests.system.recovery.responses import Exclusion
 
 _EACH_RESPONSE = [Exclusion(".*", r"headers\.(date|x-amz-request-id)", "They describe the response itself.")]

@@ -1,7 +1,5 @@
 """The users of raftfs's own interfaces: a mount, a lease holder, a person who signs in, and an administrator."""
 
-from __future__ import annotations
-
 import base64
 import os
 import stat

@@ -1,7 +1,5 @@
 """The commands of the manual for backups, standbys and imports, as an operator types them."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs programs as their users would, without the test's own environment."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Recorded responses, and their comparison. Every field is compared unless an ``Exclusion`` says why it cannot be."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Applications that know only S3, so that they run on raftfs and on MinIO alike."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

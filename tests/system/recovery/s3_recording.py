@@ -1,7 +1,5 @@
 """Records all that S3 shows of a store: each bucket's configuration, its listings, and every version."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Replicates to a standby, and describes a site's buckets for comparison."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs import LocalCluster

@@ -1,7 +1,5 @@
 """The stores that are copied, with their applications, and the empty clusters that receive the copies."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """One cluster for the tests of restores."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """After a restore, a failover or an import, applications get the same responses with the same credentials."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A bucket that a running cluster lacks comes back complete, and a single version can be read from a backup."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """S3 reads after the recovery from a mass deletion, and after a failback."""
 
-from __future__ import annotations
-
 import pytest
 from botocore.exceptions import ClientError
 

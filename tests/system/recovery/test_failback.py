@@ -1,7 +1,5 @@
 """Applications that continued at the promoted site find their buckets unchanged after a failback."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A backup, a restore, a standby and an import are complete when repeated after a kill or after a full disk."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

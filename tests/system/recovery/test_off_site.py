@@ -1,8 +1,6 @@
 """The recipes of docs/operations/off-site-backup.md, with restic and rclone against MinIO: from the first backup
 through failures and retention to the restore of a cluster on another host."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """A restore publishes nothing that was private, not even while it is unfinished."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Random changes of objects and of whole buckets. Restores and a standby must then respond to S3 as the source does."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """How a user causes each way of deleting."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

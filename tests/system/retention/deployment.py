@@ -1,7 +1,5 @@
 """The processes under test: a node with all interfaces, and a second cluster for copies."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 """Each kind of reader as a generator. It starts to read a directory, pauses at its first ``yield``, and then yields the
 data of the files ``0``, ``1``, ... as it has received them."""
 
-from __future__ import annotations
-
 import http.client
 import io
 import subprocess
@@ -20,7 +18,7 @@ from tests.support.http_requests import address_of
 from tests.support.processes import background_process
 from tests.system.retention.deployment import BUCKET, Site
 
-Reading = Generator[list[bytes] | None, None, None]
+Reading = Generator[list[bytes] | None]
 
 # More than the buffers and the read-ahead on the way can hold, or a reader would not need the cluster to finish.
 _STREAM = (56 * MIB,)

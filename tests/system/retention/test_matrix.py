@@ -4,8 +4,6 @@ The readers start one after another, and each one's files are replaced or delete
 no reader's revision contains another's data, and each depends on its own protection.
 """
 
-from __future__ import annotations
-
 import os
 import time
 import traceback

@@ -1,7 +1,5 @@
 """Configures and runs third-party clients, and reads the files that they transferred."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 

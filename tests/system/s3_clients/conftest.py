@@ -1,7 +1,5 @@
 """Fixtures: a cluster with access control, and a shell whose S3 clients know only that cluster's gateway."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A bucket on MinIO and on raftfs, for the tests of imports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing

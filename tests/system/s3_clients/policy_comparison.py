@@ -1,7 +1,5 @@
 """MinIO and raftfs with the same buckets and the same user, whose policies a test changes on both."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

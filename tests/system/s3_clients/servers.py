@@ -1,7 +1,5 @@
 """Starts S3 servers on loopback, with the root key ``KEY``."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets
@@ -146,7 +144,7 @@ def running(
         assert process.poll() is None, (directory / "log").read_text()
         try:
             s3.list_buckets()
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
         return True
 

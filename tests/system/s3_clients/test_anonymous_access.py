@@ -1,7 +1,5 @@
 """Bucket policies as mc writes them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

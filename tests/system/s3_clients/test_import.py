@@ -1,7 +1,5 @@
 """``raftfs import`` from a real MinIO. tests/system/recovery compares the responses of both servers afterwards."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

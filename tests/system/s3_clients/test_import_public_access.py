@@ -1,7 +1,5 @@
 """``raftfs import`` gives nobody more than the source did. MinIO has no ACLs, so the source is a stand-in for AWS."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

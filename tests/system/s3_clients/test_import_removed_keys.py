@@ -1,7 +1,5 @@
 """``raftfs import`` after users and service accounts were removed from a real MinIO."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

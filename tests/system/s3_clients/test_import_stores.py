@@ -1,7 +1,5 @@
 """``raftfs import`` from a real SeaweedFS and a real Garage."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

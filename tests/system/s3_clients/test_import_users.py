@@ -1,7 +1,5 @@
 """``raftfs import`` of the users, policies and service accounts of a real MinIO."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing

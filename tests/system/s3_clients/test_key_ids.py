@@ -1,7 +1,5 @@
 """Access key IDs with the punctuation that MinIO allows work in every form of request, and in every copy."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path

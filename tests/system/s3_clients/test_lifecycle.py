@@ -1,7 +1,5 @@
 """Real programs set, read and remove lifecycle rules."""
 
-from __future__ import annotations
-
 from raftfs import Client
 from raftfs.models.lifecycle import LifecycleRule
 from tests.system.s3_clients.client_setup import run_python, use_mc, use_s3cmd

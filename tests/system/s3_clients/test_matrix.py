@@ -4,8 +4,6 @@ Exit codes prove little (`mc mirror` exits with 0 after copying nothing), so the
 row in the compatibility table of docs/reference/s3.md, made from its ``client`` mark and its docstring.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

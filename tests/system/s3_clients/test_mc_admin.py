@@ -1,7 +1,5 @@
 """``mc admin``, ``mc quota`` and ``mc anonymous`` with the real client."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

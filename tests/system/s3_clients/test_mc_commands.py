@@ -1,7 +1,5 @@
 """Every command of mc that the manual names has the same exit status and output on raftfs as on MinIO."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

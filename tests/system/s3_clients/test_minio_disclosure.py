@@ -1,7 +1,5 @@
 """A key with a narrow policy learns nothing from raftfs's responses that MinIO's responses withhold from it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

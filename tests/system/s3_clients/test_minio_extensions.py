@@ -1,7 +1,5 @@
 """MinIO's extensions with mc."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Every write returns the headers that it returns on MinIO, because MinIO's SDKs read some that AWS does not send."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.s3_requests import Key, ObjectRequests, Request, bucket_requests

@@ -1,7 +1,5 @@
 """After the same set-up script, raftfs allows no key an S3 operation that MinIO denies it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

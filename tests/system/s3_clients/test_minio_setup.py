@@ -1,7 +1,5 @@
 """A set-up script written for MinIO has the same results on raftfs. Differences are in docs/reference/s3.md."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Real programs in buckets with object lock."""
 
-from __future__ import annotations
-
 import json
 
 from raftfs import Client, ObjectLock

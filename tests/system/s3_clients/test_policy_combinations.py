@@ -1,8 +1,6 @@
 """With random combinations of policies, raftfs allows no request that MinIO denies, and denies others only with a
 warning or a documented reason."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter

@@ -3,8 +3,6 @@
 They are written for this test, after the actions, resources and commands that the named projects use.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

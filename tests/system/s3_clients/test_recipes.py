@@ -1,7 +1,5 @@
 """Each recipe of docs/how-to/recipes.md stores something through a gateway with access control."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import re

@@ -1,7 +1,5 @@
 """Replication to a bucket on a third-party S3 server: MinIO and, in the deep tests, SeaweedFS."""
 
-from __future__ import annotations
-
 import random
 import uuid
 from collections.abc import Iterator

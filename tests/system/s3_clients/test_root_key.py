@@ -1,7 +1,5 @@
 """The key from the environment behaves like MinIO's root key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """rclone, s3cmd and mc publish only what their user names. ``tests/system/exposure`` checks the rules themselves."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Checks a history of S3 calls against the model of a bucket, with the search that the nemesis uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Episodes are short, because each write with an unknown outcome multiplies the states that the checker must track.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import time

@@ -1,7 +1,5 @@
 """Two S3 gateways for a cluster with access control, as processes that a test can kill or replace."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator, Sequence

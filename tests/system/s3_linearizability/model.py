@@ -4,8 +4,6 @@ Every write has a unique ``name``, which it stores as the object's metadata. An 
 put or upload that its bytes came from, and stands for its ETag. A result is an S3 error code, or begins with ``OK``.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 from typing import NamedTuple

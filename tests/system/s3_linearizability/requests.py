@@ -1,7 +1,5 @@
 """Sends the calls of the model with boto3, and translates the responses into its results."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The S3 checker accepts correct histories, rejects wrong ones, and finds the bugs of release 0.4.0."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """S3 is linearizable while its gateways are killed (docs/design/fault-injection.md)."""
 
-from __future__ import annotations
-
 import random
 import time
 

@@ -1,7 +1,5 @@
 """Runs and checks episodes in the background, while a test kills or upgrades servers."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

@@ -1,7 +1,5 @@
 """A cluster with canary strings planted in everything that a response could reveal, and who may see each canary."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The same file operations through every interface, on a cluster with access control."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import http.client

@@ -1,7 +1,5 @@
 """Three real nodes and a frontend in this process, with TLS and access control."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

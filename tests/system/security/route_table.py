@@ -1,7 +1,5 @@
 """The expected permissions for each route and method. ``test_routes`` sends every row as every role in every scope."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Builds the requests that create share links."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.common.net.tokens import make_share_secret, share_digest

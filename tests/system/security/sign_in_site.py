@@ -1,7 +1,5 @@
 """A cluster with identity providers, and clients that sign in to it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path

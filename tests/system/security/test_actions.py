@@ -1,7 +1,5 @@
 """Grants that list actions: each request needs exactly its actions, also where it reaches its goal indirectly."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import AsyncIterator, Sequence
 from functools import partial

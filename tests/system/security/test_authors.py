@@ -1,7 +1,5 @@
 """Every interface records its caller as the author, and only callers who may read a path learn its authors."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Client certificates as identities: on frontends, leaders and followers, and against impersonation."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from pathlib import Path

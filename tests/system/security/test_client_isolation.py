@@ -1,7 +1,5 @@
 """A token cannot interrupt another client's upload, or use up all watches of a node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

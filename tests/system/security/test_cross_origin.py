@@ -1,7 +1,5 @@
 """Requests with another Origin, on frontends, leaders and followers. ``system/api_clients`` uses a real browser."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from itertools import product
 from pathlib import Path

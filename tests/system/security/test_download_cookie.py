@@ -1,7 +1,5 @@
 """The token cookie with which the dashboard lets the browser download files directly."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster

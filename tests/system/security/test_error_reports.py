@@ -1,7 +1,5 @@
 """Error reporters record local variables, so none of ours may show a secret (``raftfs.common.redaction``)."""
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

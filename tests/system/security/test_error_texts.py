@@ -1,8 +1,6 @@
 """No error names anything that its caller may not see: not to the visitor of a share link or a public path, and not to
 a token for one directory. Every planted name starts with ``zq``, and so does the name of the node's data directory."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import AsyncIterator, Mapping

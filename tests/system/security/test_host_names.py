@@ -1,7 +1,5 @@
 """DNS rebinding protection: servers without access control accept only their own host names."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Rotating an S3 key's secret ends all that the old secret could do, and keeps the key's service accounts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Lineage and dependent keys through the API: shared rate limits, changing grants, and copies of the configuration."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

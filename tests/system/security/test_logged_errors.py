@@ -1,7 +1,5 @@
 """Sentry finds no secret in an exception that a server logs (``raftfs.common.tracebacks``)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """On no interface can a root token destroy a version that is retained in compliance mode."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Every interface enforces the same permission rule, checked for each operation and each kind of token."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

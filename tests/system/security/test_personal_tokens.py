@@ -1,7 +1,5 @@
 """Sessions and personal keys beyond the node that issued them: in caches, open watches and standby clusters."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack

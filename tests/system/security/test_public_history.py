@@ -1,7 +1,5 @@
 """A public directory or a share link shows only the current state, whichever revision a request names."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections.abc import AsyncIterator

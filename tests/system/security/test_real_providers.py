@@ -1,7 +1,5 @@
 """Signs in with real identity providers, on a node that runs as its own process."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Access control and per-address rate limits for remote clients."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Swapping a directory that has a short history policy with one that inherits a long one deletes no versions."""
 
-from __future__ import annotations
-
 import aiohttp
 import pytest
 

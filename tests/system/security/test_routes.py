@@ -4,8 +4,6 @@ The requests are generated from ``ROUTES``, the only table by which both servers
 expected status, and neither its headers nor its body may contain a planted name that the caller may not see.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import AsyncIterator, Iterator, Sequence

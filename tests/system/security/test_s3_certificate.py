@@ -1,7 +1,5 @@
 """A gateway that authenticates with a client certificate does not lend its permissions to its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

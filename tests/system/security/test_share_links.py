@@ -1,7 +1,5 @@
 """Share links show the shared path, and nothing else, to callers without a token."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import html

@@ -1,8 +1,6 @@
 """Clients without a token can read only what is shared. Once a share is revoked, every node rejects the next
 request."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Single sign-on through the HTTP API: what a sign-in grants, and what sessions and personal keys may do."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

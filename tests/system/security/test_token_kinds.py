@@ -1,8 +1,6 @@
 """Tokens, users, dependent keys, sessions and personal keys share one table. No route reaches a row of another kind
 with less than that kind's own routes require."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import pytest

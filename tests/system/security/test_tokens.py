@@ -1,7 +1,5 @@
 """Token permissions, their scope, and revocation, which takes effect on every node from the next request."""
 
-from __future__ import annotations
-
 import logging
 import pickle
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Users get their permissions from access policies, and nobody can gain any by managing them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

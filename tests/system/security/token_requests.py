@@ -1,7 +1,5 @@
 """Helpers that send HTTP requests with or without a token."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Checks retention against a state machine alone, where a run spans weeks and is much faster than with a cluster."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

@@ -5,8 +5,6 @@ before the limit. A control run with the same seed and faults, but without the b
 failure was caused by the bug and not by the injected faults.
 """
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever commands follow, a retained version and every file of a locked snapshot reads as it was written."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """On nearly full disks, expendable history is pruned, but never under a reader."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.fault_injection.simulation.simulation import SHORTAGE_SCENARIO

@@ -3,8 +3,6 @@
 To run more seeds: ``python -m raftfs.fault_injection.simulate --seeds 1000``.
 """
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

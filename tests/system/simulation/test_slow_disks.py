@@ -4,8 +4,6 @@
 leadership moves among equal disks. The planted bugs "slow disks: ..." show that it can.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

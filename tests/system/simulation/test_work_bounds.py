@@ -1,7 +1,5 @@
 """No log entry and no query on the event loop does work in proportion to the size of the state."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

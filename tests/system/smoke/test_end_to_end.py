@@ -1,8 +1,6 @@
 """A smoke test on one real cluster: the README's tour, then writes, deletions and a watch across a leader crash and a
 full restart. The other tests with real processes run in ``make test-cluster``."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,8 +1,6 @@
 """A smoke test of a large file through every interface. CI also runs it on conda-forge's Python, whose build lacks
 names that the code for large responses may use."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """A smoke test of one file through two mounts. The slower mount tests are in ``tests/interfaces/mount``."""
 
-from __future__ import annotations
-
 from tests.interfaces.mount.conftest import SharedDirectory, mounts, place, store
 
 __all__ = ["mounts", "place", "store"]  # fixtures

@@ -1,7 +1,5 @@
 """Valid and invalid test certificates from a ``raftfs certs`` CA, and TLS contexts that present them."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address

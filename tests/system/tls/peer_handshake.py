@@ -1,7 +1,5 @@
 """A test client that performs the peer port's handshake with any certificate and under any name."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import struct

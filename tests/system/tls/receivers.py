@@ -1,7 +1,5 @@
 """Servers on loopback to which raftfs connects: an HTTPS receiver of requests, and a proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

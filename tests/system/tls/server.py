@@ -1,7 +1,5 @@
 """A minimal raftfs HTTP server with TLS, for tests that only concern connections."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reloading certificates in a running server: valid files take effect, and invalid ones are reported and ignored."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

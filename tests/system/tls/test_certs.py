@@ -1,7 +1,5 @@
 """``raftfs certs``: TLS libraries accept its certificates, keys are private, and no file is overwritten."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import ssl

@@ -1,7 +1,5 @@
 """The client library and the CLI over TLS: which servers they trust, and which errors they report."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import re

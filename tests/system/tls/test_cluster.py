@@ -1,7 +1,5 @@
 """A real cluster with TLS on every port: rejection of invalid peers, and certificate rotation under load."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

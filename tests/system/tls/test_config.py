@@ -1,7 +1,5 @@
 """Beyond loopback, a configuration must enable TLS and authentication, unless it sets ``insecure = true``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

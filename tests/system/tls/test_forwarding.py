@@ -1,7 +1,5 @@
 """Forwarded requests go only to trusted nodes, with a client certificate, and never in plain text."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

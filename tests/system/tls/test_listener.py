@@ -1,7 +1,5 @@
 """The TLS listener: protocol versions, handshake timeouts and limits, and the response to plain-text clients."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

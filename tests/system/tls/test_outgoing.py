@@ -4,8 +4,6 @@ The real command makes each connection, because what a process did at its start 
 takes the system's CAs from ``SSL_CERT_FILE``. Each test runs with the servers' CA in that file, and with another.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import subprocess

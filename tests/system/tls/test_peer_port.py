@@ -3,8 +3,6 @@
 Control tests show that the same invalid handshakes succeed on ports without these checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import struct
@@ -286,7 +284,7 @@ async def test_established_connection_outlives_its_certificate_but_new_ones_fail
             try:
                 await reader.readexactly(4)
                 break
-            except (OSError, asyncio.IncompleteReadError):
+            except OSError, asyncio.IncompleteReadError:
                 writer.close()
         else:
             pytest.fail("no handshake in 32 s")

@@ -1,7 +1,5 @@
 """For mixed-up certificate files, the error names the wrong file and says what it contains."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

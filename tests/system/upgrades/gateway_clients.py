@@ -1,7 +1,5 @@
 """Connects boto3 to the S3 gateway of a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import boto3

@@ -1,7 +1,5 @@
 """What the archives ``release-*.tar.xz`` contain, and how their recorder and their tests describe a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

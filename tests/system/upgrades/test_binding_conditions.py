@@ -1,7 +1,5 @@
 """Release 0.2.0 cannot enforce or copy a binding with several conditions, and must never turn it into a wider one."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

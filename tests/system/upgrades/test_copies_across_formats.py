@@ -1,7 +1,5 @@
 """Sites are upgraded one at a time, so standbys and backups must work between the previous release and this one."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator, Sequence

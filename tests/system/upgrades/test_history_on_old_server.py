@@ -1,7 +1,5 @@
 """This release's client on a server of release 0.2.0, which cannot skip pruned files."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The current release and a simulated next release apply the same log in separate processes."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

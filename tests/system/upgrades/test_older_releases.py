@@ -1,7 +1,5 @@
 """Data stored by the real code of older releases survives a rolling upgrade to this release."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

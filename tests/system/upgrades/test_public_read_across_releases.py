@@ -1,7 +1,5 @@
 """The ACL ``public-read`` while a cluster and its gateway are upgraded from data format 5."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The data directories and backups that earlier releases wrote (``tests/recorders/release_data.py``) stay usable."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """A rolling upgrade from release 0.5.0, which relays no chunks, under large uploads."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -1,8 +1,6 @@
 """Two releases in one real cluster: a rolling upgrade under load, rollback before the format switch, rejection of the
 old release after it, and a leader that switches too early."""
 
-from __future__ import annotations
-
 import http.client
 import secrets
 import shutil
@@ -98,7 +96,7 @@ def active_formats(cluster: LocalCluster) -> dict[str, int | None]:
     for node, url in cluster.node_urls.items():
         try:
             found[node] = status_of(url)["format"]
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             found[node] = None
     return found
 
@@ -269,7 +267,7 @@ def _transfer_leadership(cluster: LocalCluster, target: str) -> None:
         def try_transfer() -> bool:
             try:
                 client.admin.cluster.transfer(target)
-            except (Unavailable, UnknownOutcome):
+            except Unavailable, UnknownOutcome:
                 return False
             return True
 
@@ -285,7 +283,7 @@ def _is_stopped_or_rejected(cluster: LocalCluster, node: str) -> bool:
         return True
     try:
         rejections = [member["refused"] or "" for member in status_of(cluster.node_urls[node])["members"]]
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     switched = f"the cluster has switched to data format {NEXT_FORMAT}, but the release on {node} supports"
     return any(switched in rejection for rejection in rejections)

@@ -1,7 +1,5 @@
 """A rolling upgrade from release 0.4.0, while S3 clients use old and new gateways."""
 
-from __future__ import annotations
-
 import io
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Slices of renamed files, between this release and the real code of releases that confused the kinds of revisions."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from collections.abc import Iterator

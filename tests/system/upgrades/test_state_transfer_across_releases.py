@@ -1,7 +1,5 @@
 """Members of this release and of release 0.2.0 provide state snapshots to each other."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

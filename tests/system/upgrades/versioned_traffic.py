@@ -1,7 +1,5 @@
 """S3 traffic on a versioned bucket during a rolling upgrade, through a gateway of each release."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import subprocess

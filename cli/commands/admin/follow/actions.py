@@ -1,13 +1,11 @@
 """Connects to the source and the target, and passes an action to the module for that kind of target."""
 
-from __future__ import annotations
-
 import datetime
 import logging
 import re
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import typer
 
@@ -16,16 +14,15 @@ from raftfs.common.amounts import parse_size
 from raftfs.errors import InvalidRequest
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection
-from raftfs_cli.terminal import output
-from raftfs_cli.terminal.journald import StderrHandler
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.copying.replication import ScheduledRateLimit
 from raftfs_cli.commands.admin.follow.arguments import Action, Options, TargetConnection
 from raftfs_cli.commands.admin.follow.bucket import require_bucket_support, run_bucket_replication_action
 from raftfs_cli.commands.admin.follow.reports import describe_lag_report
 from raftfs_cli.commands.admin.follow.standby import SourceAndStandby
+from raftfs_cli.terminal import output
+from raftfs_cli.terminal.journald import StderrHandler
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
+lazy from raftfs.copying.replication import ScheduledRateLimit, forget_target, read_status
 
 
 def perform_action(action: Action, source: str | None, target: TargetConnection, options: Options) -> None:
@@ -100,8 +97,6 @@ def _split_kinds(texts: list[str] | None) -> list[str]:
 def _create_target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
     """Return a client for the standby at ``url``, which may name a connection. The source's token and certificate are
     never sent to it."""
-    from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
-
     if (name := _parse_connection_name(url)) is not None:
         return type(source)(connection=name, ca=ca, **secrets, **connection.transport_kwargs())
     endpoints = resolve_endpoints(url)
@@ -113,8 +108,6 @@ def _create_target_client(source: AsyncClient, url: str, *, ca: str | None, **se
 
 async def _forget_target_and_print_lags(source: AsyncClient, forget: str | None) -> None:
     """Print the lag reports stored on a cluster, after deleting the report for the target ``forget``, if given."""
-    from raftfs.copying.replication import forget_target, read_status
-
     if forget is not None:
         await forget_target(source, forget)
     status = await read_status(source)
@@ -126,8 +119,6 @@ async def _forget_target_and_print_lags(source: AsyncClient, forget: str | None)
 
 
 def _parse_bandwidth_limit(text: str) -> ScheduledRateLimit:
-    from raftfs.copying.replication import ScheduledRateLimit
-
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
     invalid = InvalidRequest(
         f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"

@@ -1,7 +1,5 @@
 """The arguments and options that the commands of ``raftfs replicate`` share."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,19 +1,17 @@
 """The actions whose target is an S3 bucket."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import typer
 
 from raftfs.errors import NotFound
-from raftfs_cli.terminal import exit_codes
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
 from raftfs_cli.commands.admin.follow.arguments import Action, Options, TargetConnection
 from raftfs_cli.commands.admin.follow.reports import describe_lag, show_standby_state
+from raftfs_cli.terminal import exit_codes
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.copying.replication import forget_target, measure_lag
+lazy from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
 
 
 def require_bucket_support(action: Action, target: TargetConnection, options: Options, *, has_source: bool) -> None:
@@ -41,9 +39,6 @@ async def run_bucket_replication_action(
     *,
     has_source: bool,
 ) -> None:
-    from raftfs.copying.replication import forget_target, measure_lag
-    from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
-
     del how["extras"], how["without"], how["delete_before"]
     lag = None
     with Bucket(url, ca=ca) as bucket:

@@ -1,7 +1,5 @@
 """The commands of ``raftfs replicate``. Each declares its options and help, and names an action."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

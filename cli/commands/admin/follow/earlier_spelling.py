@@ -1,7 +1,5 @@
 """The hidden command of earlier releases, which selects the action with an option."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

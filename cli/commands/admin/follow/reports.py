@@ -1,13 +1,7 @@
 """Describes a target's replication state, its lag and the paths that failed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs_cli.terminal import output
-
-if TYPE_CHECKING:
-    from raftfs.copying.replication import FailedPath, Lag, Marker
+lazy from raftfs.copying.replication import FailedPath, Lag, Marker
 
 
 def describe_lag_report(lag: Lag) -> str:

@@ -1,37 +1,49 @@
 """The actions whose target is a standby cluster."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import typer
 
 from raftfs import limits
 from raftfs.common.wording import plural
 from raftfs.errors import NotFound
-from raftfs_cli.terminal import exit_codes, output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
-    from raftfs.copying.replication import FailbackChange, FollowStatus, Lag, Marker
 from raftfs_cli.commands.admin.follow.arguments import Action, Options
 from raftfs_cli.commands.admin.follow.reports import describe_lag, describe_lag_report, show_standby_state
+from raftfs_cli.terminal import exit_codes, output
+lazy from raftfs.client import AsyncClient
+lazy from raftfs.copying import replication as following
+lazy from raftfs.copying.portable.omissions import Omission
+lazy from raftfs.copying.replication import (
+    FailbackChange,
+    FollowStatus,
+    Lag,
+    Marker,
+    list_left_out,
+    measure_lag,
+    preview_failback,
+    promote,
+    purge_withheld,
+    read_status,
+    restore_withheld,
+    switch_over,
+)
+lazy from raftfs.copying.replication.failback.record import require_merged
+lazy from raftfs.copying.replication.left_out import to_left_out
+
+type _Client = AsyncClient  # in a field, it would be imported with the dataclass
 
 
 @dataclass
 class SourceAndStandby:
     """A source cluster and its standby. ``has_source`` is True if --from was given, so the source is reachable."""
 
-    source: AsyncClient
-    target: AsyncClient
+    source: _Client
+    target: _Client
     has_source: bool
 
     async def run(self, action: Action, paths: list[str], how: dict[str, Any], options: Options) -> None:
-        from raftfs.copying import replication as following
-        from raftfs.copying.replication.failback.record import require_merged
-
         if action == "status":
             return await self._show_status()
         if action == "promote":
@@ -57,8 +69,6 @@ class SourceAndStandby:
         return None
 
     async def _preview_failback(self, choice: dict[str, Any]) -> None:
-        from raftfs.copying.replication import preview_failback
-
         printer = output.JsonListPrinter()
         counts = {"merged": 0, "not_merged": 0}
 
@@ -76,9 +86,6 @@ class SourceAndStandby:
             output.print_lines(f"dry run: would merge {counts['merged']} of {plural(sum(counts.values()), 'change')}")
 
     async def _show_failback(self, marker: Marker) -> FollowStatus:
-        from raftfs.copying.portable.omissions import Omission
-        from raftfs.copying.replication import read_status
-
         progress = (await read_status(self.target)).progress
         unmerged = [] if progress is None else progress.unmerged
         lines = [f"NOT merged: {Omission(one.what, one.reason, one.count, tuple(one.examples))}" for one in unmerged]
@@ -86,9 +93,6 @@ class SourceAndStandby:
 
     async def _show_state(self, marker: Marker, *more: str, **fields: object) -> FollowStatus:
         """Like ``show_standby_state``, with all else that the standby lacks or withholds. Return its status."""
-        from raftfs.copying.replication import list_left_out, read_status
-        from raftfs.copying.replication.left_out import to_left_out
-
         status = await read_status(self.target)
         omissions = list_left_out(status)
         lines = [*more, *omissions.lines("not replicated: ")]
@@ -103,8 +107,6 @@ class SourceAndStandby:
         return status
 
     async def _release_withheld(self, paths: list[str], *, restore: bool) -> None:
-        from raftfs.copying.replication import purge_withheld, restore_withheld
-
         release = restore_withheld if restore else purge_withheld
         count = sum([await release(self.target, path) for path in paths])
         action = "restored" if restore else "erased"
@@ -116,8 +118,6 @@ class SourceAndStandby:
             )
 
     async def _show_status(self) -> None:
-        from raftfs.copying.replication import measure_lag, read_status
-
         status = await read_status(self.target)
         if (marker := status.marker) is None:
             raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
@@ -133,8 +133,6 @@ class SourceAndStandby:
         await self._show_state(marker, *lines, lag=lag, report_age_s=age_s)
 
     async def _switch_or_fail_over(self, jobs: int) -> None:
-        from raftfs.copying.replication import promote, read_status, switch_over
-
         if self.has_source:
             marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use `raftfs replicate failback` to make it a standby"

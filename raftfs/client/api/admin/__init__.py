@@ -4,20 +4,11 @@ written once, as a coroutine, and ``namespace.call`` provides it to both clients
 Start reading at ``quotas``, the smallest.
 """
 
-from typing import TYPE_CHECKING
-
-from raftfs.common.lazy_imports import LazyPackage
-
-if TYPE_CHECKING:
-    from raftfs.client.api.admin import bindings as bindings
-    from raftfs.client.api.admin import cluster as cluster
-    from raftfs.client.api.admin import lifecycle as lifecycle
-    from raftfs.client.api.admin import object_lock as object_lock
-    from raftfs.client.api.admin import quotas as quotas
-    from raftfs.client.api.admin import tokens as tokens
-    from raftfs.client.api.admin import uploads as uploads
-    from raftfs.client.api.admin import users as users
-else:
-    __getattr__ = LazyPackage(
-        __name__, ["bindings", "cluster", "lifecycle", "object_lock", "quotas", "tokens", "uploads", "users"]
-    ).load
+lazy from raftfs.client.api.admin import bindings as bindings
+lazy from raftfs.client.api.admin import cluster as cluster
+lazy from raftfs.client.api.admin import lifecycle as lifecycle
+lazy from raftfs.client.api.admin import object_lock as object_lock
+lazy from raftfs.client.api.admin import quotas as quotas
+lazy from raftfs.client.api.admin import tokens as tokens
+lazy from raftfs.client.api.admin import uploads as uploads
+lazy from raftfs.client.api.admin import users as users

@@ -1,12 +1,10 @@
 """``fs.admin.bindings``."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Iterable
 
 from raftfs.client.api.admin.tokens import SIGN_IN_UPGRADE_ADVICE, parse_grants
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.models.binding_conditions import BindingCondition, all_conditions, as_fields, parse_condition
 from raftfs.models.sign_in import (
@@ -18,7 +16,7 @@ from raftfs.models.sign_in import (
 from raftfs.models.validation import build_model
 
 
-class Bindings(Namespace[C]):
+class Bindings[C](Namespace[C]):
     """Bindings, which give permissions to the people and workloads of an identity provider."""
 
     _upgrade_advice = SIGN_IN_UPGRADE_ADVICE

@@ -1,7 +1,5 @@
 """``fs.admin.cluster``: membership, placement and settings."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -9,7 +7,7 @@ from dataclasses import replace
 
 import raftfs
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import named_target
@@ -32,9 +30,10 @@ from raftfs.models import (
     TransferRequest,
 )
 from raftfs.models.validation import build_model
+lazy from raftfs.models.monitoring import UsageReport
 
 
-class Cluster(Namespace[C]):
+class Cluster[C](Namespace[C]):
     """Membership, placement of large files, and cluster-wide settings."""
 
     @call(was="cluster_status")
@@ -282,8 +281,6 @@ class Cluster(Namespace[C]):
     @call()
     async def usage(self, *, timeout: float | None = None) -> list[raftfs.MemberUsage]:
         """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.4.0."""
-        from raftfs.models.monitoring import UsageReport  # slow to import, and rarely needed
-
         return (await self._get("/v1/cluster/usage", UsageReport, timeout)).members
 
     async def _find_data_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:

@@ -1,13 +1,11 @@
 """``fs.admin.lifecycle``."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Sequence
 from dataclasses import replace
 
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import json_request
 from raftfs.common.paths import StorePath, normalize
@@ -24,7 +22,7 @@ from raftfs.models.lifecycle import (
 from raftfs.models.validation import build_model
 
 
-class LifecycleRules(Namespace[C]):
+class LifecycleRules[C](Namespace[C]):
     """Lifecycle rules, which delete files and old versions by age."""
 
     _upgrade_advice = "lifecycle rules need raftfs 0.2.0 or later: upgrade all nodes"

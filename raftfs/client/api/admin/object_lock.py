@@ -1,12 +1,10 @@
 """``fs.admin.retention``: object lock, with retention and legal holds."""
 
-from __future__ import annotations
-
 import builtins
 from dataclasses import replace
 
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import json_request
 from raftfs.common import paths
@@ -25,7 +23,7 @@ from raftfs.models.object_lock import (
 from raftfs.models.validation import build_model
 
 
-class Retention(Namespace[C]):
+class Retention[C](Namespace[C]):
     """Object lock, which protects versions from permanent deletion."""
 
     _upgrade_advice = "object lock requires a newer release of raftfs on all members and frontends"

@@ -1,18 +1,16 @@
 """``fs.admin.quotas``."""
 
-from __future__ import annotations
-
 import builtins
 
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.common.paths import StorePath
 from raftfs.models import Quota, QuotaList, QuotaRequest
 from raftfs.models.validation import build_model
 
 
-class Quotas(Namespace[C]):
+class Quotas[C](Namespace[C]):
     """The usage of directories, and limits on it."""
 
     @call(was="quota")

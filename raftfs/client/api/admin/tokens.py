@@ -1,13 +1,11 @@
 """``fs.admin.tokens``, and the parser of grants."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Iterable
 from typing import Any
 
 from raftfs.client.api.admin.cluster import Cluster
-from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import flag_query_params, named_target
 from raftfs.client.http.request import Request
 from raftfs.common import permissions
@@ -29,7 +27,7 @@ from raftfs.models.validation import build_model
 SIGN_IN_UPGRADE_ADVICE = "single sign-on requires a newer release of raftfs on all members and frontends"
 
 
-class Tokens(Namespace[C]):
+class Tokens[C](Namespace[C]):
     """Access tokens, S3 keys, client certificates, and the credentials of people."""
 
     @call(was="token_create")

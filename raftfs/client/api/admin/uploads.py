@@ -1,14 +1,12 @@
 """``fs.admin.uploads``. An S3 multipart upload counts as one upload, with its parts."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple
 
 from raftfs import limits
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.uploading.private_uploads import delete_upload
 from raftfs.common import paths
@@ -31,7 +29,7 @@ class UnfinishedUpload(NamedTuple):
     """Its names in the store, which let a client write to it. A multipart upload's own precedes those of its parts."""
 
 
-class Uploads(Namespace[C]):
+class Uploads[C](Namespace[C]):
     """The unfinished uploads of all clients, including S3 multipart uploads."""
 
     @call()

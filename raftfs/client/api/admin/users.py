@@ -1,11 +1,9 @@
 """``fs.admin.users``, ``fs.admin.policies`` and ``fs.admin.service_accounts``."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Iterable
 
-from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.models.users import (
     AccessPolicy,
@@ -26,7 +24,7 @@ from raftfs.models.validation import build_model
 _UPGRADE_ADVICE = "users and access policies require a newer release of raftfs on all members and frontends"
 
 
-class Users(Namespace[C]):
+class Users[C](Namespace[C]):
     """Users: S3 keys whose permissions come from access policies."""
 
     _upgrade_advice = _UPGRADE_ADVICE
@@ -87,7 +85,7 @@ class Users(Namespace[C]):
         ).changed
 
 
-class Policies(Namespace[C]):
+class Policies[C](Namespace[C]):
     """Access policies, which are written as IAM policies."""
 
     _upgrade_advice = _UPGRADE_ADVICE
@@ -115,7 +113,7 @@ class Policies(Namespace[C]):
         await self._delete(named_target("access-policies", name), timeout)
 
 
-class ServiceAccounts(Namespace[C]):
+class ServiceAccounts[C](Namespace[C]):
     """Service accounts: S3 keys that belong to a user or token."""
 
     _upgrade_advice = _UPGRADE_ADVICE

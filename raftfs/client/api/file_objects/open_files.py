@@ -4,14 +4,12 @@ The readers are in ``readers``. A writer's data becomes visible atomically on cl
 nothing becomes visible.
 """
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
+from typing import Any, Literal, Self, TypeAlias, cast
 
 from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded, warn_never_closed
 from raftfs.client.argument_types import check_type
@@ -182,10 +180,7 @@ class AsyncTextWriter(WrittenFile):
         await self._writer.abort()
 
 
-F = TypeVar("F", bound=OpenFile)
-
-
-class Opening(Generic[F]):
+class Opening[F: OpenFile]:
     """The result of ``AsyncClient.open``, for ``async with fs.open(...) as file`` or ``file = await fs.open(...)``."""
 
     def __init__(self, open_file: Callable[[], Awaitable[F]]) -> None:

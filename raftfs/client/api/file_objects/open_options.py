@@ -1,7 +1,5 @@
 """The options of ``open``, which are those of ``read``, ``write`` or ``append``, depending on the mode."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, TypedDict
 

@@ -1,14 +1,12 @@
 """The bytes or text that an open file has received and not yet returned."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import AnyStr, Generic
+from typing import AnyStr
 
 
-class ReadBuffer(Generic[AnyStr]):
+class ReadBuffer[AnyStr: (bytes, str)]:
     """A queue of pieces, which are joined only when they are taken, so that reading takes linear time.
 
     ``receive(wanted)`` returns the next piece, of any length, or an empty one at the end of the file. ``wanted`` is

@@ -4,13 +4,11 @@ A call first receives all the data that it needs into a ``ReadBuffer``, and then
 a call that is cancelled or fails leaves the data in the buffer, and the position unchanged.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from typing import AnyStr, Generic, Self
+from typing import AnyStr, Self
 
 from raftfs import limits
 from raftfs.client.api.file_objects.open_files import OpenFile
@@ -33,7 +31,7 @@ class AsyncReader(OpenFile):
         self._pinned = pinned
         self._buffer = ReadBuffer(b"\n")
         self._buffer_end = 0  # the offset in the file at which the buffer ends and the download continues
-        self._download: AsyncGenerator[bytes, None] | None = None
+        self._download: AsyncGenerator[bytes] | None = None
         self._readahead = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
         self.size = pinned.size
         """The size of the file in bytes, or ``stop`` if that is less."""
@@ -190,7 +188,7 @@ class AsyncTextReader(OpenFile):
         await self._reader.close()
 
 
-class _Chunks(Generic[AnyStr]):
+class _Chunks[AnyStr: (bytes, str)]:
     """The result of ``chunks``. It is not a generator, which one cancelled ``anext`` would end as if at the end of the
     file."""
 

@@ -7,8 +7,6 @@ the file on purpose.
 Must never happen: ``close`` returns normally after it has discarded a file.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """Delta uploads: replaces a large file in the store by uploading only the chunks that differ."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -1,13 +1,11 @@
 """The ``AsyncClient`` methods that move local files, on which ``put``, ``get`` and the tree transfers are built."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Mapping
 from contextlib import aclosing, nullcontext, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
@@ -31,10 +29,9 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
-    from raftfs.models.transactions import OperationResult
+lazy from raftfs.client.async_files import is_async_target
+lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.models.transactions import OperationResult
 
 
 def _is_caused_by_full_disk(error: Exception) -> bool:
@@ -102,8 +99,6 @@ class FileTransferMixin(StoreCalls):
         may_replace: MayReplace | None = None,
     ) -> int:
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
-        from raftfs.client.async_files import is_async_target  # kept out of a client's start-up
-
         download = await open_download(self._transport, name, query, timeout)
         tally.set_total_if_unknown(download.stop)
         try:
@@ -222,7 +217,7 @@ class FileTransferMixin(StoreCalls):
         try:
             try:
                 results = await commit(expects_new=True)
-            except (AlreadyExists, PreconditionFailed):
+            except AlreadyExists, PreconditionFailed:
                 if conditions:
                     raise
                 results = await commit(expects_new=False)

@@ -1,7 +1,5 @@
 """Transfers symbolic links as links. ``raftfs.client.local.stored_links`` has the rules."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

@@ -1,12 +1,10 @@
 """Downloads of trees. A path that cannot be written locally is left out with all that is below it, and the download
 continues."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from raftfs import limits
 from raftfs.client.api.listing import iter_pages
@@ -25,11 +23,7 @@ from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.models import Consistency, Entry
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
-
-T = TypeVar("T")
+lazy from raftfs.client.export_pages import TreeEntry
 
 
 class LocalTarget:
@@ -56,7 +50,7 @@ class LocalTarget:
         errors = self.omissions.errors
         return bool(errors) and any(paths.join(self.top, one) in errors for one in (name, *ancestor_paths(name)))
 
-    async def try_each(self, names: Iterable[str], action: Callable[[str], T]) -> dict[str, T]:
+    async def try_each[T](self, names: Iterable[str], action: Callable[[str], T]) -> dict[str, T]:
         """Run a blocking action on each name that is not omitted, and return the results. Omit those that fail."""
         results: dict[str, T] = {}
         failures: dict[str, OSError | InvalidRequest] = {}

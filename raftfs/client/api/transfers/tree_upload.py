@@ -1,13 +1,11 @@
 """Uploads of trees: what ``put_tree`` and the syncs send besides regular files."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
@@ -23,9 +21,7 @@ from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden
-
-if TYPE_CHECKING:
-    from raftfs.client.local.filters import ExcludeRules
+lazy from raftfs.client.local.filters import ExcludeRules
 
 _log = logging.getLogger(__name__)
 

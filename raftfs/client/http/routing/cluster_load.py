@@ -3,8 +3,6 @@
 Every other route ends at the same leader. Taking one would add a hop and a duplicate request to an overloaded cluster.
 """
 
-from __future__ import annotations
-
 import time
 
 from raftfs.common.net.overload import AdaptiveTimeout

@@ -4,8 +4,6 @@ The queries run in the background and carry no token. The first is sent only aft
 client sends none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import weakref

@@ -4,8 +4,6 @@ Retries exist to ride out a restart or a failover, so a call keeps its whole dea
 to this process, or if the caller chose the timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -6,8 +6,6 @@ member gets requests only after it has confirmed that identity at its URL, which
 lead elsewhere.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping

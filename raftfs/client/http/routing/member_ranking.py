@@ -1,7 +1,5 @@
 """Ranks the members by the latency of a client's own reads, without sending any requests for that purpose."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from typing import Final

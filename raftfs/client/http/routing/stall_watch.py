@@ -4,8 +4,6 @@ A shorter timeout would also end the attempts at a server that is merely slow. A
 a quorum, it would turn that server's definite rejection into an unknown outcome.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from functools import partial

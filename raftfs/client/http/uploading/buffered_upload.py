@@ -4,8 +4,6 @@ A part stays in memory until the cluster has acknowledged it, so any server can 
 ``finish`` returns a body that lacks some of the written bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Mapping

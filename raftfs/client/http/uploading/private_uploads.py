@@ -6,8 +6,6 @@ orders the two, so either the file has the data, or the commit is rejected. If a
 leader aborts the upload because the renewals have stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import weakref

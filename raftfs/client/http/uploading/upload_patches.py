@@ -1,7 +1,5 @@
 """Records the writes of a program into bytes that its upload has already sent."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress

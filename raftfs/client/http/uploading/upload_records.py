@@ -6,8 +6,6 @@ the store. It is locked while in use; a concurrent process uploads the file unde
 Deriving the name from the file's digest would need no record, but would require reading the whole file first.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib
@@ -40,7 +38,7 @@ def find_or_create_upload(body: Body, path: str) -> ResumableUpload | None:
     key = hashlib.sha256(repr((path, identity)).encode()).hexdigest()
     try:
         return _lock_and_load_upload(_prepare_record_directory() / key)
-    except (OSError, RuntimeError):  # no home directory, a full disk, or the record is locked by another process
+    except OSError, RuntimeError:  # no home directory, a full disk, or the record is locked by another process
         return None
 
 

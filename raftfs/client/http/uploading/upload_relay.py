@@ -1,7 +1,5 @@
 """Uploads that a gateway relays from its client directly to the leader, in parts (see ``upload_spool``)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The state that the steps of one run share."""
 
-from __future__ import annotations
-
 import errno
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Downloads files into a staging directory, and installs the finished ones while the others are still arriving."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -28,7 +26,7 @@ async def download_files(context: RunContext, applier: LocalChangeApplier, names
         if staged := await run_in_thread(applier.prepare_staging, names - links):
             await _Downloads(context, applier, staged).run()
         await transfer.for_each(sorted(links), lambda name: _download_link(context, applier, name), context.concurrency)
-    except (NotFound, InvalidRequest):
+    except NotFound, InvalidRequest:
         await context.check_history()  # a rollback is the likely cause
         raise
 
@@ -63,7 +61,7 @@ class _Downloads:
     async def run(self) -> None:
         try:
             await transfer.for_each((self._fetch, self._keep_installing), lambda step: step(), 2)
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             with suppress(RaftfsError):
                 await self._install_finished(_LAST_CHECK_S_MAX)
             raise

@@ -1,7 +1,5 @@
 """The local side of a two-way sync: its files and their digests, its symbolic links and its mount points."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys
@@ -84,7 +82,7 @@ class LocalSyncTree:
                 return
             try:
                 self.content_ids[name] = await to_thread(self._compute_content_id, name)
-            except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+            except FileNotFoundError, NotADirectoryError, IsADirectoryError:
                 self.vanished.add(name)
             except OSError as error:
                 on_error(self.path / name, error)
@@ -188,7 +186,7 @@ class LocalSyncTree:
 def _flush_existing(files: Collection[Path]) -> None:
     try:
         durability.flush_files(files)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         for path in files:
             with suppress(FileNotFoundError, NotADirectoryError):
                 durability.flush_files([path])

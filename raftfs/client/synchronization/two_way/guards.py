@@ -1,8 +1,6 @@
 """Aborts a run that looks accidental (an unmounted disk or a mass deletion) before it changes anything. An aborted run
 saves no state, so scheduled runs keep failing until the user intervenes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final

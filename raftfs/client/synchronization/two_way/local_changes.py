@@ -1,8 +1,6 @@
 """The changes to local files. All operations block. Immediately before acting, each one checks that the file is
 unchanged since the comparison and that none of its ancestors has become a symbolic link."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

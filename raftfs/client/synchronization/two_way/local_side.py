@@ -1,7 +1,5 @@
 """Applies the store's changes to the local directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping
 

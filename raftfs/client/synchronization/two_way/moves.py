@@ -1,7 +1,5 @@
 """Recognizes renames: one side is to lose some content under one name, and to receive it under another."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """Reports what a run has done, and what it could not do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

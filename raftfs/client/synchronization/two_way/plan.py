@@ -1,7 +1,5 @@
 """Compares both sides with the sync record and plans an action for each file and directory. Modifies neither side."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import platform

@@ -1,10 +1,8 @@
 """The local sync state, persisted between runs. Fields are only ever added, so every release can read the file."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -12,9 +10,7 @@ from blake3 import blake3
 from raftfs.client.local import durability
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Bookmark
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.export_pages import TreeEntry
 
 _EMPTY_FILE_DIGEST: Final = blake3().hexdigest()
 

@@ -1,7 +1,5 @@
 """Applies the local changes to the store. Each request fails if its files have changed there since the listing."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Collection, Mapping
 

@@ -5,11 +5,8 @@ recent files were deleted or reverted there. If the record's bookmark has a time
 to the bookmark's revision. All other files in the record are looked up in the store's history individually.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from blake3 import blake3
 
@@ -26,9 +23,7 @@ from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
-
-if TYPE_CHECKING:
-    from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.export_pages import TreeEntry
 
 
 class SyncRecordValidator:

@@ -1,7 +1,5 @@
 """One run of ``sync.both``: compares, checks the guards, applies the plan and saves the record."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 Must never happen: a side loses a file under its old name before it has the file under its new one.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

@@ -7,8 +7,6 @@ the sync root or at the mount point below it. Each run has its own subdirectory,
 Copying a file into the trash could fill another disk, or move data off an encrypted one.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Uploads files, unless their paths in the store have changed since the listing. A rejected file stops no other."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The queue of one class of requests: who is admitted next, and who has waited too long."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """A server's admission control: the queues of all classes, and their common bounds."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """The classes of requests, and how a protocol assigns a request to a class and an owner."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from typing import Final, NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Estimates how long the requests of a class will wait, and whether that wait is rising."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import deque

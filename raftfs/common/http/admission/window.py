@@ -1,7 +1,5 @@
 """The adaptive limit on the requests of one class that are in progress."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -4,8 +4,6 @@ aiohttp responds to malformed HTTP in plain text. Its request handler is overrid
 so that every error is an RFC 9457 problem.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,8 +1,6 @@
 """Discards the rest of a rejected request, because closing a socket with unread data resets the connection. The client
 would lose the response, and many clients read none before they have sent their whole body."""
 
-from __future__ import annotations
-
 import asyncio
 import mmap
 import socket

@@ -5,8 +5,6 @@ Every connection starts here. An unusual or malformed request, or one whose head
 ``aiohttp_server`` with all bytes received so far, and the connection comes back after the response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -11,8 +11,6 @@ body, and takes the client's next request for it. There are two remedies:
 A raftfs server that forwards a request needs neither, and must keep the body for another node.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

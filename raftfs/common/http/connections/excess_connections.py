@@ -1,7 +1,5 @@
 """Rejects the connections that exceed a server's limit, with a response that reaches the client."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from functools import partial

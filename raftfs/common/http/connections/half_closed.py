@@ -4,8 +4,6 @@ A closed connection looks like a half-closed one until the server sends data, wh
 Every response starts with the same bytes, so those are sent early, one at a time, while the request is being handled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import sys

@@ -1,7 +1,5 @@
 """Receives a request body while the request is being handled."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

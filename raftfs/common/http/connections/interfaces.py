@@ -1,7 +1,5 @@
 """The interfaces through which the handlers of a connection call the layers above them."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from raftfs.common.http.admission.controller import AdmissionController

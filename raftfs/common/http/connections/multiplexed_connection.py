@@ -3,8 +3,6 @@
 ``raftfs.common.protocol.multiplexing_protocol`` defines the messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

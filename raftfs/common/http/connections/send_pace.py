@@ -4,8 +4,6 @@ Linux lets a socket queue megabytes. A thousand slow clients would use up the me
 machine share, and each would seem to accept nothing for minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs.common.net.client_pace import ClientPace

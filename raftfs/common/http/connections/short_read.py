@@ -4,8 +4,6 @@ The event loop reads up to 256 KiB at once, which a queued request would hold fo
 socket is not copied either if it is rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each piece costs CPU time in every layer that it passes, and the most where it is handed to a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Zero-copy sending: the kernel copies from a file or another socket directly to a client's socket."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import logging

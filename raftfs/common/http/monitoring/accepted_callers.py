@@ -1,7 +1,5 @@
 """The callers that nodes have recently accepted, to whom a server shows its metrics while no node responds."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

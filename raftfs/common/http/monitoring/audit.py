@@ -6,8 +6,6 @@ It uses the logger ``raftfs.audit``, independently of other loggers' levels. Cli
 path or name can break a line or control a terminal. Tokens and idempotency keys are never logged.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping

@@ -1,8 +1,6 @@
 """Metric counters as plain numbers. prometheus_client's counters take a lock for each update, and need a directory of
 files to add up several processes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

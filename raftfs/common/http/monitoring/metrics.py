@@ -3,8 +3,6 @@
 The labels are route, method and status. A path is never a label, because there would be one series per file.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence

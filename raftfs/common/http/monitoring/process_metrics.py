@@ -1,7 +1,5 @@
 """The CPU time, memory and file descriptors of a process."""
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -1,8 +1,6 @@
 """Counters of the requests that a node serves itself, from which the dashboard computes cluster-wide rates and
 latencies. They are included in every status report to the other members, so they are few and cheap."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

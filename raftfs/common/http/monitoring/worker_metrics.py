@@ -1,7 +1,5 @@
 """The metrics of the processes of a server with several workers, under the names that a single process uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 

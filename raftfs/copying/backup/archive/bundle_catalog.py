@@ -4,8 +4,6 @@ No index is stored. A full comparison indexes the whole previous backup, and an 
 have changed or were copied.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

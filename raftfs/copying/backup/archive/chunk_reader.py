@@ -1,7 +1,5 @@
 """Reads the data of files from a backup, verified against its digests."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncIterator, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """One backup, validated and opened for reading, whatever its format."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Generator
 from itertools import groupby
@@ -87,7 +85,7 @@ class BackupContents:
             self.omissions.extend(msgspec.json.decode(documents.get("omissions", "[]"), type=list[Omission]))
             if "secrets" in documents:
                 self.secrets = SealedSecrets.model_validate_json(documents["secrets"])
-        except (msgspec.MsgspecError, ValidationError):
+        except msgspec.MsgspecError, ValidationError:
             raise CorruptData(f"the manifest of backup {self._name} has an invalid document") from None
 
     @property
@@ -106,7 +104,7 @@ class BackupContents:
         found = [one for one in self.configuration.snapshots or () if one.revision in revisions]
         return sorted(found, key=lambda one: one.revision)
 
-    def entries(self, revision: int | None = None) -> Generator[EntryLine, None, None]:
+    def entries(self, revision: int | None = None) -> Generator[EntryLine]:
         """Yield the directories and files of the current tree, or of the snapshot at ``revision``."""
         with self._source.open_manifest(self._name) as file:
             entries = ManifestReader(file, self._name).entries(self._source.read_object)
@@ -114,7 +112,7 @@ class BackupContents:
                 entries = format_1.add_ids_and_etags(entries)
             yield from entries if revision is None else self.snapshots.entries(revision, entries)
 
-    def histories(self) -> Generator[list[VersionLine], None, None]:
+    def histories(self) -> Generator[list[VersionLine]]:
         """Yield the lines of each path that has more than a current file without a lock, oldest first. In format 2, the
         paths are in byte order."""
         if not self._has_versions:

@@ -1,7 +1,5 @@
 """Creates the file of a tar backup so that two overlapping runs cannot write into or replace each other's file."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
@@ -48,7 +46,7 @@ def _try_lock(stream: BinaryIO, temporary: Path) -> bool:
     try:
         fcntl.flock(stream, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return os.path.samestat(os.fstat(stream.fileno()), temporary.stat())
-    except (BlockingIOError, FileNotFoundError):
+    except BlockingIOError, FileNotFoundError:
         return False
     except OSError as error:
         if error.errno not in (errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS):

@@ -4,8 +4,6 @@ Releases up to 0.2.0 wrote it, and a cluster without data format 6 still gets it
 the records that format 2 stores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final
@@ -107,7 +105,7 @@ def build_bucket_record(line: DirectoryLine, omissions: Omissions) -> BucketReco
         try:
             setting = {name: msgspec.to_builtins(buckets.decode_setting(line.metadata, name))}
             BucketRecord.model_validate({"path": line.path, **setting})
-        except (MalformedSetting, ValidationError):
+        except MalformedSetting, ValidationError:
             omissions.add("bucket setting", "it is malformed", f"{name} of {line.path}")
         else:
             settings |= setting

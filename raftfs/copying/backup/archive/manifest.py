@@ -2,8 +2,6 @@
 histories of paths and the trees of snapshots. Format 2 keeps most lines in segments (see ``segments``), which the
 reader expands. Reading and writing need little memory. ``docs/design/clients.md`` describes the format."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -287,7 +285,7 @@ def read_segment(read_object: ReadObject, segment: SegmentLine) -> list[BodyLine
                 lines: list[BodyLine] = _decode_body_lines(data)
                 if all(0 <= one.height < segment.height for one in lines if isinstance(one, SegmentLine)):
                     return lines
-        except (CorruptData, NotFound, msgspec.MsgspecError, UnicodeDecodeError):
+        except CorruptData, NotFound, msgspec.MsgspecError, UnicodeDecodeError:
             continue
         except OSError as error:  # such as a bad sector
             unreadable = error
@@ -582,7 +580,7 @@ def peek_backup_info(file: BinaryIO, name: str) -> Info:
     file.seek(max(0, size - limits.MANIFEST_TAIL_BYTES_MAX))
     try:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=TrailerLine)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         raise CorruptData(f"the manifest of backup {name} is truncated or corrupt") from None
     return build_backup_info(name, head, tail)
 

@@ -4,8 +4,6 @@ A node with ``backup_recipients`` encrypts them itself, so the backup host needs
 A host that chooses the recipients could choose its own key, and therefore needs ``admin:/``.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ segments, whichever changes have led to them, and no backup depends on a chain o
 twice, because a single corrupt object would otherwise make all backups unusable.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

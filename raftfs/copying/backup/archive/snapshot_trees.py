@@ -4,8 +4,6 @@ The entry of a path in a snapshot is therefore its first difference at or after 
 none, its entry in the backup's current tree.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ Each file is written and fsynced under a temporary name, so a file with its fina
 renamed last: an interrupted backup is never listed, and the next backup reuses its objects.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ The members are the files of a backup directory, with the manifest last, so extr
 directory. Headers are written in one canonical form, so any altered header byte is detected as corruption.
 """
 
-from __future__ import annotations
-
 import io
 import sqlite3
 import tarfile
@@ -206,7 +204,7 @@ class TarSource:
         try:
             info = tarfile.TarInfo.frombuf(head, "utf-8", "strict")
             same = _encode_header(info.name, info.size) == head
-        except (tarfile.TarError, ValueError):
+        except tarfile.TarError, ValueError:
             same = False
         if not same:
             raise CorruptData(

@@ -4,8 +4,6 @@ An incremental backup reads only the paths that the cluster reports as changed, 
 A full comparison is the case in which the whole tree counts as changed. In both, digests decide what is downloaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence
@@ -127,7 +125,7 @@ class BackupRun:
                     await self._back_up_in_format_1(writer)
                 else:
                     await self._back_up_everything(writer)
-            except (CorruptData, InvalidRequest, NotFound, Pruned):  # a rollback can look like any of these
+            except CorruptData, InvalidRequest, NotFound, Pruned:  # a rollback can look like any of these
                 await self._check_not_diverged(mark)
                 raise
             await self._check_not_diverged(mark)
@@ -302,9 +300,7 @@ class BackupRun:
         self._omissions.extend(omissions)
         return lines
 
-    async def _back_up_tree(
-        self, pages: AsyncGenerator[list[TreeEntry], None], write: Callable[[_Lines], None]
-    ) -> None:
+    async def _back_up_tree(self, pages: AsyncGenerator[list[TreeEntry]], write: Callable[[_Lines], None]) -> None:
         """Add each page to the backup: first its data, then its manifest lines."""
         async with aclosing(pages):
             async for entries in pages:

@@ -1,7 +1,5 @@
 """The earlier backup whose segments a new one reuses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

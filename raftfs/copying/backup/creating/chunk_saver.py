@@ -1,7 +1,5 @@
 """Downloads the chunks that a backup directory or tar stream lacks, and stores the small ones in bundles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

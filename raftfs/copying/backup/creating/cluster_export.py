@@ -1,7 +1,5 @@
 """Reads the changed paths of a cluster: single ones in batches, and subtrees page by page."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing
 from typing import NamedTuple
@@ -27,7 +25,7 @@ class ClusterExport(NamedTuple):
     revision: StoreRevision
     data_since: int | None = None
 
-    async def entries(self, changed: ChangedPaths) -> AsyncGenerator[list[TreeEntry], None]:
+    async def entries(self, changed: ChangedPaths) -> AsyncGenerator[list[TreeEntry]]:
         """Yield the changed entries that exist, in the order of the tree. A large file takes several."""
         for ranges in _batches(changed.ranges(is_tree_order=True)):
             found = await self._look_up([one.path for one in ranges if not one.is_below])
@@ -44,13 +42,13 @@ class ClusterExport(NamedTuple):
                         yield page
             yield singles
 
-    async def whole_entries(self, changed: ChangedPaths) -> AsyncGenerator[TreeEntry, None]:
+    async def whole_entries(self, changed: ChangedPaths) -> AsyncGenerator[TreeEntry]:
         """Like ``entries``, but yield each file once, with all its chunks."""
         async with aclosing(self.entries(changed)) as pages, aclosing(join_continued_entries(pages)) as entries:
             async for entry in entries:
                 yield entry
 
-    async def subtree(self, top: str) -> AsyncGenerator[list[TreeEntry], None]:
+    async def subtree(self, top: str) -> AsyncGenerator[list[TreeEntry]]:
         """Yield the entries at and below ``top``, which must exist."""
         async with aclosing(self.client.export_pages(top, revision=self.revision, data_since=self.data_since)) as pages:
             async for page in pages:
@@ -76,7 +74,7 @@ class ClusterExport(NamedTuple):
             raise BadAnswer(f"the pages of one export have different revisions: {self.revision} and {page.revision}")
         return page.entries
 
-    async def histories(self, changed: ChangedPaths) -> AsyncGenerator[KeyHistory, None]:
+    async def histories(self, changed: ChangedPaths) -> AsyncGenerator[KeyHistory]:
         """Yield the changed histories that have more than a current file without a lock, in byte order."""
         for ranges in _batches(changed.ranges(is_tree_order=False)):
             singles = [one.path for one in ranges if not one.is_below and one.path != paths.ROOT]
@@ -91,7 +89,7 @@ class ClusterExport(NamedTuple):
                 elif one.path in found and found[one.path].versions and not is_plain_file(found[one.path]):
                     yield found[one.path]
 
-    def _histories_below(self, top: str) -> AsyncGenerator[KeyHistory, None]:
+    def _histories_below(self, top: str) -> AsyncGenerator[KeyHistory]:
         after = None if top == paths.ROOT else top
         return export_versions(
             self.client, top, revision=self.revision, after=after, chunks=True, data_since=self.data_since

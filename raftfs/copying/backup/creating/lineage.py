@@ -4,8 +4,6 @@ Only a backup from the store's own history can be the base of an incremental one
 after a rollback, earlier backups may be the only copy of the lost data, and new ones must not displace them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

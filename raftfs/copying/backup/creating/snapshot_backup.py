@@ -4,8 +4,6 @@ The tree of a snapshot never changes. Its differences do only if it gets another
 in which the old and the new successor differ. A new snapshot starts with no differences from itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, closing
 from typing import NamedTuple
@@ -131,9 +129,7 @@ class SnapshotBackup:
         return build_entry_line(change.entry, self._saver.locate(change.entry.chunks))
 
 
-async def _find_differences(
-    own: AsyncIterator[TreeEntry], later: AsyncIterator[TreeEntry]
-) -> AsyncGenerator[_Change, None]:
+async def _find_differences(own: AsyncIterator[TreeEntry], later: AsyncIterator[TreeEntry]) -> AsyncGenerator[_Change]:
     async with aclosing(pair_by_path(own, later)) as pairs:
         async for path, entry, successor in pairs:
             if entry is None or successor is None or not _has_same_line(entry, successor):

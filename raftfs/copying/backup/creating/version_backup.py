@@ -4,8 +4,6 @@ What is deleted while the backup runs is left out. So is what the cluster cannot
 not leave the current files without a backup.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Final
 

@@ -1,9 +1,7 @@
 """The configuration that one bucket of a backup gets in a running cluster, and what in that cluster would harm it."""
 
-from __future__ import annotations
-
 import time
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs.common import paths
 from raftfs.copying.backup.archive.contents import BackupContents
@@ -18,8 +16,6 @@ from raftfs.models.lifecycle import LifecycleRule
 
 SURROUNDING_SECTIONS: Final[tuple[Section, ...]] = ("settings", "history_policies", "rules", "public_shares", "quotas")
 """The sections of the cluster's configuration that can apply to a bucket before it exists."""
-
-_Record = TypeVar("_Record", bound=PathRecord)
 
 
 def bucket_configuration(
@@ -49,7 +45,7 @@ def bucket_configuration(
     )
 
 
-def _relocate(records: list[_Record] | None, root: Root) -> list[_Record]:
+def _relocate[Record: PathRecord](records: list[Record] | None, root: Root) -> list[Record]:
     moved = []
     for record in records or ():
         if (path := root.relocate(record.path)) is None:

@@ -4,8 +4,6 @@ The steps and the writers are those of ``cluster_restore``, and each can be repe
 other data and other writers, and it can still have old versions under the bucket's name. They all stay.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing, closing

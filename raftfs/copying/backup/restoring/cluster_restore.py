@@ -5,8 +5,6 @@ retentions and credentials come last, so that none of them acts on an unfinished
 fails the restore only after everything else has been restored.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, closing, suppress
@@ -305,7 +303,7 @@ class ClusterRestore:
                 if wanted.path not in self._failed.errors:
                     self._omissions.add("old version", NOT_KEPT, wanted.path, count=missing)
 
-    def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+    def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
         return pair_with_cluster_histories(self._client, self._histories(), paths.ROOT)
 
     async def _restore_directory_times(self) -> None:
@@ -377,7 +375,7 @@ class ClusterRestore:
         mismatches.raise_after_restore()
         return cluster.revision
 
-    async def _iter_pairs(self, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair, None]:
+    async def _iter_pairs(self, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
         with closing(self._contents.entries()) as tree:
             async with aclosing(pair_with_cluster(tree, Root(paths.ROOT, paths.ROOT), cluster)) as pairs:
                 async for pair in pairs:

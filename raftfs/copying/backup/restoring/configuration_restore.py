@@ -1,7 +1,5 @@
 """Restores credentials, and describes the configuration that a restore has revived, paused or left out."""
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Collection, Sequence

@@ -2,12 +2,10 @@
 lock. It uses ordinary requests, which older clusters and the administrators of directories can make, and it keeps
 what a directory already has. Every step can be repeated."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
@@ -28,7 +26,6 @@ from raftfs.errors import Forbidden, InvalidRequest, NotFound, ObjectLocked, Too
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.configuration import HistoryPolicyRecord, LockRecord, PathRecord, RulesRecord
 
-_Record = TypeVar("_Record", bound=PathRecord)
 _KEPT: Final = "the directory keeps its own, which differs from the backup's"
 
 
@@ -145,7 +142,7 @@ class SettingsRestorer:
             ) from None
         await self._note_active_rules()
 
-    def _select(self, records: list[_Record] | None) -> list[tuple[str, _Record]]:
+    def _select[Record: PathRecord](self, records: list[Record] | None) -> list[tuple[str, Record]]:
         return [(path, one) for one in records or () for root in self._roots if (path := root.relocate(one.path))]
 
     async def _restore_history_policy(self, path: str, record: HistoryPolicyRecord) -> None:

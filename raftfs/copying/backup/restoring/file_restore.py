@@ -5,8 +5,6 @@ All conflicts with existing files are detected before the first write. Files tha
 restored, so an interrupted restore can be resumed by running it again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator
@@ -71,7 +69,7 @@ class FileRestore:
         self,
         client: AsyncClient,
         contents: BackupContents,
-        read_tree: Callable[[], Generator[EntryLine, None, None]],
+        read_tree: Callable[[], Generator[EntryLine]],
         roots: list[Root],
         omissions: Omissions,
         *,
@@ -259,7 +257,7 @@ class FileRestore:
                 await self._restore_directory(pair, item)
             else:
                 await self._restore_file(pair, item)
-        except (CorruptData, NotFound):
+        except CorruptData, NotFound:
             # The cluster can raise these errors, too. Only a fault of the backup lets the restore continue.
             chunks = item.chunks if isinstance(item, FileLine) else []
             if (fault := await run_in_thread(self._chunk_reader.find_fault, chunks)) is None:
@@ -281,7 +279,7 @@ class FileRestore:
         then writes them individually, so that the error is that of the offending entry."""
         try:
             tx = await run_in_thread(self._build_transaction, batch)
-        except (CorruptData, NotFound):  # the backup lacks the data of one file
+        except CorruptData, NotFound:  # the backup lacks the data of one file
             return False
         started_s = time.monotonic()
         try:
@@ -399,14 +397,14 @@ class FileRestore:
             isinstance(pair.in_backup, DirectoryLine) and bool(own_metadata(pair.path, pair.in_cluster.metadata))
         )
 
-    async def _iter_pairs(self, top: str, target: str, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair, None]:
+    async def _iter_pairs(self, top: str, target: str, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
         with closing(self._read_tree()) as tree:
             async with aclosing(pair_with_cluster(tree, Root(top, target), cluster)) as pairs:
                 async for pair in pairs:
                     yield pair
 
 
-async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLimit) -> AsyncGenerator[_Batch, None]:
+async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLimit) -> AsyncGenerator[_Batch]:
     """Group the backup's directories and small files for transactions. Each large file is a batch of its own."""
     batch: _Batch = []
     batch_bytes = 0

@@ -1,7 +1,5 @@
 """Restores paths into a cluster that may be in use: first their files, then their settings."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Generator
 from contextlib import closing
 from typing import Final, NamedTuple
@@ -82,7 +80,7 @@ class PathRestore:
             notes=(*gaps, *self._omissions.lines("not restored: "), *self._settings.notes),
         )
 
-    def _read_tree(self) -> Generator[EntryLine, None, None]:
+    def _read_tree(self) -> Generator[EntryLine]:
         with closing(self._contents.entries(self._options.snapshot_revision)) as lines:
             for line in lines:
                 yield line.with_current_mtime() if isinstance(line, DirectoryLine) else line

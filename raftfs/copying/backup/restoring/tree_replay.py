@@ -4,8 +4,6 @@ A cluster can take a snapshot only of a tree that it has had. Only paths that th
 removed, and only while ``UNFINISHED_SNAPSHOTS`` shows that this restore has written them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -153,7 +151,7 @@ class TreeReplay:
             tx.rmdir(path)
         try:
             await self._client.commit(tx)
-        except (NotADirectory, NotFound):  # an interrupted restore has not created it, or has already removed it
+        except NotADirectory, NotFound:  # an interrupted restore has not created it, or has already removed it
             for path in directories:
                 with suppress(NotADirectory, NotFound):
                     await self._client.rmdir(path)

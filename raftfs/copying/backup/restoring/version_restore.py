@@ -1,7 +1,5 @@
 """Passes the files, versions and directories of a backup to the portable writer, which keeps their IDs and times."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
@@ -57,10 +55,10 @@ async def add_history(
 
 async def pair_with_cluster_histories(
     client: AsyncClient, histories: Iterable[list[VersionLine]], top: str
-) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
     """Yield the history of each path at and below ``top``, in the backup and in the cluster."""
 
-    async def wanted() -> AsyncGenerator[KeyHistory, None]:
+    async def wanted() -> AsyncGenerator[KeyHistory]:
         for history in histories:
             versions = [StoredVersion(line.record, FileRevision(0), StoreRevision(0), 0) for line in history]
             yield KeyHistory(history[0].path, versions)

@@ -1,7 +1,5 @@
 """Attaches a bucket to a source: creates its marker, verifies it before each run, and changes the paths or source."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
@@ -121,7 +119,7 @@ class BucketReplicationSetup:
                     return key
         return None
 
-    async def _list_keys(self, roots: Sequence[str]) -> AsyncGenerator[str, None]:
+    async def _list_keys(self, roots: Sequence[str]) -> AsyncGenerator[str]:
         """Yield the keys at and below ``roots``, except the marker and the directory objects of the roots."""
         for root in roots:
             key = object_key_for_path(self._bucket, root)

@@ -1,7 +1,5 @@
 """A bucket's replication marker: an object next to the files that is only replaced conditionally, by its ETag."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

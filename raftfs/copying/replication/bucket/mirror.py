@@ -5,8 +5,6 @@ last, because they may serve as copy sources. Only those that block a new key ar
 directories. A file that cannot be written or deleted is added to the record's failures.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence

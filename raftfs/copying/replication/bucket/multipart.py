@@ -1,7 +1,5 @@
 """Multipart uploads. The marker record lists unfinished uploads, so that the next replicator can resume them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from bisect import bisect_left, bisect_right

@@ -1,7 +1,5 @@
 """Encodes a file's type and metadata as S3 headers, in several forms, as providers limit their size and characters."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,8 +1,6 @@
 """Writes files as objects. Each object stores a digest of its file's chunks. If the digest shows that the bucket
 already has the bytes, at the same key or at the old key of a rename or copy, the provider copies them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The replicator from a cluster to a bucket. It holds its lease on the source, because buckets have no leases."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

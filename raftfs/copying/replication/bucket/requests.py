@@ -1,7 +1,5 @@
 """An asynchronous S3 client that runs boto3 in threads and translates its errors into raftfs errors."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib
@@ -13,12 +11,11 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from raftfs import errors, limits
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 SCHEME: Final = "s3://"
 _CONDITION_ARGUMENTS: Final = ("IfMatch", "IfNoneMatch", "CopySourceIfMatch")
@@ -140,7 +137,7 @@ class Bucket:
                 return
             cursor = {"ContinuationToken": page["NextContinuationToken"]}
 
-    async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes, None]:
+    async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes]:
         """Yield an object's bytes in pieces of the given lengths. Pieces are shorter if the object ends early."""
         response = await self._run_in_thread("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key))
         body = response["Body"]
@@ -184,7 +181,7 @@ class Bucket:
         if "\\" in key and self._alters_backslashes is None:
             try:
                 self._alters_backslashes = await self.head(f"{self.prefix}\\{name}") is not None
-            except (errors.InvalidRequest, errors.Forbidden):
+            except errors.InvalidRequest, errors.Forbidden:
                 self._alters_backslashes = False
         return "\\" in key and bool(self._alters_backslashes)
 
@@ -193,7 +190,7 @@ class Bucket:
         if running := [asyncio.wrap_future(one) for one in self._in_flight.copy()]:
             await asyncio.gather(*running, return_exceptions=True)
 
-    async def _run_in_thread(self, operation: str, request: Callable[[], T]) -> T:
+    async def _run_in_thread[T](self, operation: str, request: Callable[[], T]) -> T:
         future = self._threads.submit(self._run_translating_errors, operation, request)
         self._in_flight.add(future)
         future.add_done_callback(self._in_flight.discard)
@@ -230,7 +227,7 @@ class Bucket:
         self._no_condition_ops.add(operation)
         return response
 
-    def _run_translating_errors(self, operation: str, request: Callable[[], T]) -> T:
+    def _run_translating_errors[T](self, operation: str, request: Callable[[], T]) -> T:
         from botocore import exceptions
         from botocore.parsers import ResponseParserError
 
@@ -250,7 +247,7 @@ class Bucket:
             advice = "; pass its CA certificate with --to-ca" if _is_untrusted(error) else ""
             raise provider_error(errors.Unavailable, f"{self.url}: {error}{advice}", operation) from None
 
-    def _run_trying_each_ca_file(self, request: Callable[[], T]) -> T:
+    def _run_trying_each_ca_file[T](self, request: Callable[[], T]) -> T:
         """boto3 takes only one file of CAs, so switch to the other if the provider's certificate is not trusted."""
         from botocore.exceptions import SSLError
 

@@ -1,7 +1,5 @@
 """Verifies an object's bytes against its file, without trusting the object's metadata."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import aclosing
 from typing import Final

@@ -4,8 +4,6 @@ Afterwards the promoted cluster's configuration replaces the old source's, which
 revoked there. This is a three-way merge whose base is ``Progress.promoted_with``. It never adds a record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

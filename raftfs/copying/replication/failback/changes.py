@@ -1,7 +1,5 @@
 """Lists the old source's changes of files that the promoted cluster lacks. It writes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
@@ -15,7 +13,7 @@ from raftfs.copying.replication.failback.trees import has_become_private, is_sam
 from raftfs.copying.replication.failures import path_too_long_message
 
 
-async def iter_changes(selection: Selection, top: str) -> AsyncGenerator[FailbackChange, None]:
+async def iter_changes(selection: Selection, top: str) -> AsyncGenerator[FailbackChange]:
     trees = selection.trees
     current = (await trees.current())._replace(pruned=[])  # no snapshot protects it
     base = trees.common or current

@@ -4,8 +4,6 @@ They are reported rather than deleted. The deletions may be the very accident th
 cluster cannot withhold anything, so repeating them would destroy the last copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Final
 

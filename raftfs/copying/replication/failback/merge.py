@@ -1,7 +1,5 @@
 """Merges the old source's unreplicated changes into the promoted cluster in a failback. A merge is safe to repeat."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections.abc import Sequence

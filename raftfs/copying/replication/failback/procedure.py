@@ -1,7 +1,5 @@
 """The steps of a failback's merge, of its preview, and of a later merge of what it has preserved."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress

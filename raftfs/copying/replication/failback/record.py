@@ -1,7 +1,5 @@
 """The record of a failback on the old source, so that any replicator or later command can continue it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Names what a failback merges, brings back or leaves different, with the remedy."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the changes of a bucket's settings that revoke public access. They are merged even if the bucket is not."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The objects in a bucket refer to each other, as a table's manifest names its dat
 combine two valid states into an invalid one, so the operator has to name them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from contextlib import aclosing
 from typing import Final

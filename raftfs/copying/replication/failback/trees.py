@@ -1,7 +1,5 @@
 """The three trees that a failback compares, and the comparisons of their entries."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from blake3 import blake3

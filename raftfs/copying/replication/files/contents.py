@@ -1,8 +1,6 @@
 """Transfers file contents between clusters, ahead of the transaction that turns them into files. If the target has an
 older version of a file, only the missing chunks are transferred."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple

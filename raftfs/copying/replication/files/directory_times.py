@@ -1,8 +1,6 @@
 """Copies the times of directories. The standby would otherwise show when entries arrived in a directory, and when it
 created the parents of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import aclosing, suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """S3 derives the ETag of a file that it did not write from a revision, so a standby stores it in the metadata."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

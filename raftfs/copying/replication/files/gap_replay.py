@@ -5,8 +5,6 @@ never had such a tree, so the standby is hidden meanwhile. Changes are then appl
 them needs files that the standby may lack. ``Marker.goal`` records how far that has come.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from itertools import pairwise

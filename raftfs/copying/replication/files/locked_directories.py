@@ -1,8 +1,6 @@
 """Works around object lock on a standby, which can forbid changes that the source has accepted: the standby may have
 locks of its own, or keep those that an administrator has lifted at the source."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
@@ -33,7 +31,7 @@ class ObjectLockDirectories:
                 self._paths = [one.path for one in await Retention(self._tree.client).show_all()]
         return self._paths
 
-    async def plan_removal(self, entry: TreeEntry) -> AsyncGenerator[str, None]:
+    async def plan_removal(self, entry: TreeEntry) -> AsyncGenerator[str]:
         """Yield the paths to remove in order to remove an entry. Object lock limits the size of a recursive removal,
         and its directory has to stay while it has locked versions."""
         top = entry.path

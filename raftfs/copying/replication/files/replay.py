@@ -1,8 +1,6 @@
 """Applies the source's changes to a standby: a batch of events, all changes up to a revision, or the result of a tree
 comparison. Each is one step, after which the standby marker has the new source revision."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
@@ -119,7 +117,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
         await step.finish(
             target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
         )
-    except (ObjectLocked, InvalidRequest):
+    except ObjectLocked, InvalidRequest:
         # Object lock on the standby can forbid a move or removal, or limit its size. A comparison works around that.
         if not await target.client.admin.retention.show_all():
             raise

@@ -1,8 +1,6 @@
 """Advances a standby from one source revision to another. A step is a single transaction if its changes fit; otherwise
 it is several, which are hidden from readers until the last one commits."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Final
 

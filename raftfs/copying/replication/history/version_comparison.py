@@ -1,8 +1,6 @@
 """Makes the histories of paths on a standby equal to the source's. It never changes a current file, and deletes
 only exact duplicates: a version that the source lacks is withheld."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """How far a standby's versions have been compared with the source's."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Self
 
 from raftfs.common.revisions import StoreRevision

@@ -4,8 +4,6 @@ It trails the replication of files, and finds the paths to compare in the source
 and in the standby's list of uncompared subtrees. Each comparison can be repeated, and is recorded afterwards.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time
@@ -187,7 +185,7 @@ class VersionReplicator:
         """From then on, the source hides the versions of earlier buckets with this name."""
         try:
             versioning = decode_versioning((await self._reader.source.stat(bucket)).metadata)
-        except (NotFound, MalformedSetting):
+        except NotFound, MalformedSetting:
             return False
         return versioning.status is not None and versioning.predates(after)
 

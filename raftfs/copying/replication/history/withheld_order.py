@@ -5,8 +5,6 @@ a current version as an ordinary change: it wrote a second copy of the previous 
 delete marker. These by-products lie above the released entries, and hide them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

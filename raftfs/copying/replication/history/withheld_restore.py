@@ -4,8 +4,6 @@ The cluster releases the entries of a path, and the changes that ``withheld_orde
 release cannot be repeated, so a journal file describes the paths in progress until they are repaired.
 """
 
-from __future__ import annotations
-
 import logging
 import shlex
 from collections.abc import AsyncGenerator, Sequence
@@ -166,7 +164,7 @@ class _Restore:
                 self._journal.buckets[bucket] = last[0].until or 0
                 await self._save_journal()
                 await client.trash._restore_as_removed(bucket)
-            except (NotFound, Pruned):
+            except NotFound, Pruned:
                 raise NotFound(
                     f"{bucket} does not exist, and is not in the trash. If it had withheld versions, create it with "
                     "versioning, and repeat the command"
@@ -332,7 +330,7 @@ class _Restore:
         path, repair = item
         try:
             await self._apply(path, repair)
-        except (NotFound, PreconditionFailed):
+        except NotFound, PreconditionFailed:
             pass  # a client has changed the file, and the next round plans again
         except (InvalidRequest, ObjectLocked) as error:
             self._fail(path, error.detail)
@@ -384,7 +382,7 @@ async def _find_missing_file(client: AsyncClient, bucket: str, former: Version) 
     return None
 
 
-async def _iter_groups(client: AsyncClient, top: str) -> AsyncGenerator[dict[str, list[WithheldEntry]], None]:
+async def _iter_groups(client: AsyncClient, top: str) -> AsyncGenerator[dict[str, list[WithheldEntry]]]:
     """Yield the withheld entries by path. All entries of a path are in one group."""
     group = dict[str, list[WithheldEntry]]()
     count = 0

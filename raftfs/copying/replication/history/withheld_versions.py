@@ -1,7 +1,5 @@
 """The versions that a standby hides, but still stores, because its source has permanently deleted them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Checks that no revision ever has a wrong author, and that nothing that clients can still see has lost its author."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Checks that the cluster time stays within the range that a majority of the wall clocks has ever shown."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

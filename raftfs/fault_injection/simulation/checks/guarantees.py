@@ -8,13 +8,10 @@ write never; each read, even a stale one, returned the content at the revision i
 linearizable (``checkers.linearizability``).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from raftfs.fault_injection.checkers.history import Operation
 from raftfs.fault_injection.checkers.invariants import Checker, Violation
@@ -37,10 +34,8 @@ from raftfs.server.state.commands import (
     Transaction,
     decode_envelope,
 )
-
-if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import SimNode
-    from raftfs.server.consensus.core.raft import Raft
+lazy from raftfs.fault_injection.simulation.environment.node import SimNode
+lazy from raftfs.server.consensus.core.raft import Raft
 
 _FULL_LOG_CHECK_INTERVAL = 64
 _CALL_DURATION_S_MAX = 3.0  # twice the clients' timeout

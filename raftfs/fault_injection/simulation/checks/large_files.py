@@ -7,12 +7,10 @@ Every chunk of a file or old version must be intact and durable on a majority of
 on as many members as ``replica_counts`` requires. Replicas that the simulator destroyed count as present.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.replica_counts import ReplicaCountChecker
@@ -21,10 +19,8 @@ from raftfs.server.service.options import ReadOptions
 from raftfs.server.state.commands import Append, Command, CommitChunk, CommitFile, Copy, PatchFile, Placement, Remove
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from raftfs.server.state.reads.chunks import chunks_by_digest
-
-if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import SimNode
-    from raftfs.server.service.service import Service
+lazy from raftfs.fault_injection.simulation.environment.node import SimNode
+lazy from raftfs.server.service.service import Service
 
 _PATH_PREFIX: Final = "/large"
 _CHUNKS_MAX: Final = 10_000

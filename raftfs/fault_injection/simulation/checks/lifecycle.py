@@ -1,7 +1,5 @@
 """Checks that a file expires only under the rule in effect, at the revision that was nominated, and when it is old."""
 
-from __future__ import annotations
-
 from raftfs.common import paths
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state.commands import Code, CommitFile, Envelope, Expire, Result, SetClock, SetLifecycle, SourceFile

@@ -5,8 +5,6 @@
 - The state has no hold that was released.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -5,15 +5,10 @@ to ``copies``. A replica on any member counts, because it may only be evicted wh
 the simulator destroys lower the guaranteed count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Set
-from typing import TYPE_CHECKING
 
 from raftfs.server.state.commands import Placement
-
-if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import SimNode
+lazy from raftfs.fault_injection.simulation.environment.node import SimNode
 
 
 class ReplicaCountChecker:

@@ -4,8 +4,6 @@ What must be retained, and for how long, is derived from the accepted commands a
 state's tables of locks. The state is only read as clients read it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The checker must see the state after each command, but nodes commit many at once
 own, which applies the log command by command and must compute the same results as the nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path

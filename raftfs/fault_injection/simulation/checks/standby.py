@@ -4,8 +4,6 @@ It compares the state before and after each command. So it also covers a command
 for harmless.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Runs the invariants that the state's tables declare. They scan whole tables, so this is for small states."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any, Final
 

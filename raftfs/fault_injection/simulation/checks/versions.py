@@ -7,8 +7,6 @@
 - The invariants of the tables hold after every command, even a rejected one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace

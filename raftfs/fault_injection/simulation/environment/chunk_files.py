@@ -5,8 +5,6 @@ at every crash would be too slow. A chunk file is written once, synced and renam
 After a power loss, an unsynced name may or may not exist, and an unsynced file is truncated.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -8,8 +8,6 @@ SQLite's own fsync calls are not visible here. Its database file changes only at
 write-ahead log to any length between the length at the last checkpoint and the current length.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -5,8 +5,6 @@ read, unless the cache is warm or the command was rehearsed, and then written ba
 write, because its pages are hot.
 """
 
-from __future__ import annotations
-
 import mmap
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -89,7 +87,7 @@ class SimRehearser(Rehearser):
         process = current_process()
         try:
             result = super().rehearse(envelope, should_stop)
-        except (RaftfsError, OSError):
+        except RaftfsError, OSError:
             raise
         except Exception as error:  # the service would only log it
             process.loop.failure = process.loop.failure or error

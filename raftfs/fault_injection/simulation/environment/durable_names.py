@@ -6,8 +6,6 @@ is durably gone, the new name is durable too. Files and directories keep their `
 was ever synced has a hard link in a separate directory, from which it can be restored.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -6,8 +6,6 @@ process never run, and those of a paused process wait. Thread work also runs on 
 process's random number generator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import heapq
@@ -17,12 +15,10 @@ from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from raftfs.common.contexts import PROCESS_CONTEXT
 from raftfs.server.consensus.log.worker_thread import WorkerThread
-
-T = TypeVar("T")
 
 _JOB_BLOCKED_S_MAX: Final = 5.0  # or a job that began on a slow disk could outlast the time allowed for recovery
 
@@ -338,7 +334,7 @@ class SimWorker(WorkerThread):
         self._calls_queued = 0
         self._calls_finished = 0
 
-    def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
+    def call[T](self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         def run() -> T:
             try:
                 return function(*arguments)

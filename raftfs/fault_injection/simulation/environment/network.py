@@ -6,8 +6,6 @@ after messages on the next connection. Each end notices the break at a different
 While a direction is cut, messages wait, as with TCP retransmission, until the cut heals or the sender times out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ The state machine, consensus and services are real. The transport, disk, event l
 is no HTTP.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sqlite3

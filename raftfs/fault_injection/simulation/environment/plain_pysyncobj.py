@@ -4,8 +4,6 @@ It uses raftfs's journal but, like PySyncObj, never waits for an entry to be dur
 elections. The timeout is drawn once per node start, because PySyncObj's random source is not controlled by the seed.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.server.consensus import messages as m

@@ -3,8 +3,6 @@
 Only one replica of a fully replicated chunk is destroyed at a time, so the cluster must always be able to repair it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping

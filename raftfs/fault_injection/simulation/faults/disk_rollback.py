@@ -4,8 +4,6 @@ Only rollbacks that the cluster guarantees to survive are injected: every other 
 has not reached, and some other node still has everything that the machine loses. Several members may rejoin at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping

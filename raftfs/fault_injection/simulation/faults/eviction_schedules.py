@@ -4,8 +4,6 @@ Each needs several rare events in a specific order, which random seeds almost ne
 idle five-node cluster, and most use a replication factor of two.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -4,12 +4,10 @@ The capacity never grows, so all space must come from the deletions. Reads must 
 writes must work afterwards. The live bytes of a pack are several times the size of the reserve.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs.errors import RaftfsError, StorageFull
 from raftfs.fault_injection.checkers.invariants import Violation
@@ -23,8 +21,6 @@ from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import CommitFile, SetSettings
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
-
-T = TypeVar("T")
 
 _GUARANTEE_NAME: Final = "freeing space needs no space"
 _FILE_SIZE_RANGE_BYTES: Final = (16_000, 32_000)
@@ -150,12 +146,12 @@ class FullDiskScenario:
             if found != self._files[path]:
                 raise Violation("durability", f"{path} has other bytes after the disks were full")
 
-    async def _retry_on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
+    async def _retry_on_leader[T](self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
         return await self._retry_on_chosen_node(
             what, lambda: next((node for node in self._nodes if node.up and node.consensus.is_leader), None), work
         )
 
-    async def _retry_on_chosen_node(
+    async def _retry_on_chosen_node[T](
         self, what: str, choose: Callable[[], SimNode | None], work: Callable[[Service], Awaitable[T]]
     ) -> T:
         async def attempt(service: Service) -> T:

@@ -5,8 +5,6 @@ data directory. The roster decides whether to admit it. If admitted, it sends th
 acknowledges the leader's entries, confirms its leadership, grants every vote, and sends entries in a new term.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Final

@@ -5,8 +5,6 @@ need several faults of one kind. The method names of the faults appear in covera
 Membership changes are in ``workloads.membership``. Corruption of the log or database is not simulated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Sequence

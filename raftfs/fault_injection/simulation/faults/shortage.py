@@ -4,12 +4,10 @@ It lasts longer than the real read window. Faults come in bursts, because a lead
 has watched for some time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from raftfs import limits
 from raftfs.fault_injection.checkers.invariants import Violation
@@ -19,8 +17,6 @@ from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
 from raftfs.fault_injection.simulation.workloads.client import SimClient
 from raftfs.fault_injection.simulation.workloads.long_reads import FILES, LongReader, RewritingClient
 from raftfs.server.state.version_tables.read_holds import load_read_holds
-
-Client = TypeVar("Client", bound=SimClient)
 
 FAULT_KINDS: Final = ("kill", "lose_power", "restart_all", "depose", "isolate", "pause", "transfer", "break_wire")
 """Wrong clocks would suspend pruning, and on a disk that is completely full, readers yield."""
@@ -38,7 +34,7 @@ _LIVENESS_TIMEOUT_S: Final = 120
 
 
 class ClientFactory(Protocol):
-    def __call__(self, kind: type[Client], name: str, paths: list[str]) -> Client: ...
+    def __call__[Client: SimClient](self, kind: type[Client], name: str, paths: list[str]) -> Client: ...
 
 
 class ShortageScenario:

@@ -1,7 +1,5 @@
 """Slow disks and cold caches: at random among the other faults, and in a scenario that checks the reactions to them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence

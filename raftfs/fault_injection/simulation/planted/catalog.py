@@ -3,8 +3,6 @@
 Each bug omits a rule of docs/design/consensus.md or membership.md, or returns wrong results to clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

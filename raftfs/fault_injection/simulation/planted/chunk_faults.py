@@ -1,7 +1,5 @@
 """Planted bugs in chunk storage, for ``catalog``. Each omits a rule of docs/design/storage.md."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Planted bugs in replica eviction, for ``catalog``. Each omits a part of ``placement.eviction_rule``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Access to the handlers of a state machine, to replace them with faulty ones."""
 
-from __future__ import annotations
-
 from raftfs.server.state import StateMachine
 from raftfs.server.state.guards import Handler
 

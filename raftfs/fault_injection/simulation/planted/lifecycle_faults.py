@@ -1,7 +1,5 @@
 """Planted bugs in ``Expire``, each of which omits one of its checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

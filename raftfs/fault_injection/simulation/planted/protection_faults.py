@@ -3,8 +3,6 @@
 The leader and the state machine consult the same table, so these replace it for the whole process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 

@@ -1,7 +1,5 @@
 """Planted bugs in the state machine, each of which omits one guard of object lock, locked snapshots or versioning."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final

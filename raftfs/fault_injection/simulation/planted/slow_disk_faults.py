@@ -1,7 +1,5 @@
 """Planted bugs in the reactions to slow disks. Each switches off one rule."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftfs.fault_injection.overrides import override

@@ -1,7 +1,5 @@
 """A simulated client that writes and deletes many files with one command, so that prefetching and admission act."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ They use the client library's retry policy (``raftfs.client.http.retry``): first
 always with the same idempotency key. There is no HTTP: requests and responses are delayed, and responses can be lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -159,7 +157,7 @@ class SimClient:
         begin = self._loop.time()
         try:
             result: Result = await self._call_with_retry(work, mutation=True, timeout_s=None)
-        except (PreconditionFailed, NotFound):
+        except PreconditionFailed, NotFound:
             self._record_result(call, h.MISMATCH, begin)
         except RaftfsError as error:
             self._record_failure(call, begin, error, *values)
@@ -187,7 +185,7 @@ class SimClient:
         """Perform a stale read. The node may return old data, but it must match the revision in the response."""
         try:
             value, revision, _ = await self._call_once(self._build_read_call(path, "stale"), _ATTEMPT_TIMEOUT_S_MAX)
-        except (RaftfsError, OSError):
+        except RaftfsError, OSError:
             return
         self._oracle.reads.append(ObservedRead(path, revision, value, f"{self.name}, stale"))
 

@@ -5,11 +5,9 @@ a leader does, but are chosen without regard to object lock. ``RetentionChecker`
 results.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, Final, TypeVar, get_args
+from typing import Any, Final, get_args
 
 from msgspec.structs import replace
 
@@ -51,7 +49,6 @@ from raftfs.server.state.version_tables.locked_versions import (
 )
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 
-T = TypeVar("T")
 Script = Iterator[c.Command]
 """Commands that depend on each other. Apply each one before requesting the next."""
 
@@ -98,13 +95,13 @@ class CommandSource:
         session, self.session = self.session, 0
         return session or self.pick(0, self.pick(*(token for (token,) in self.rows("SELECT id FROM token")), 0))
 
-    def pick(self, *choices: T) -> T:
+    def pick[T](self, *choices: T) -> T:
         return self.rng.choice(choices)
 
     def often(self) -> bool:
         return self.rng.random() < 0.8
 
-    def rarely(self, value: T) -> T | None:
+    def rarely[T](self, value: T) -> T | None:
         return None if self.often() else value
 
     def name(self) -> str:

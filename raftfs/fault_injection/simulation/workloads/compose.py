@@ -3,8 +3,6 @@
 It records no history, because the result depends on timing. ``Oracle`` compares each result with its source.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs.errors import RaftfsError

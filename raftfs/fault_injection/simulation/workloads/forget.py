@@ -4,8 +4,6 @@ They record no history, because the result depends on the order of all changes. 
 each read against it.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs.errors import RaftfsError

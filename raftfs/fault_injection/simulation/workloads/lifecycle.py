@@ -1,8 +1,6 @@
 """A simulated client that rewrites files and changes their lifecycle rule, and proposes ``Expire`` with what it saw
 earlier, as a slow leader would. ``ExpiryChecker`` judges the results, and those of the leader's own passes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

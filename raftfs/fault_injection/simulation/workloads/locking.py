@@ -4,8 +4,6 @@ Each locks, reads, writes and unlocks the file. No other client changes it, so t
 read, unless the lease has ended, in which case the write must be rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

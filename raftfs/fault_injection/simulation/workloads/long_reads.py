@@ -1,7 +1,5 @@
 """Simulated clients for a bucket with expendable history: one rewrites it, and others keep reading an old revision."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass

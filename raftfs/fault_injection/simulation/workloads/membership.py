@@ -6,8 +6,6 @@ not wait for the previous response. The operator never causes unavoidable data l
 only if enough other members remain. A wiped member first returns under its old name, as if the loss were unnoticed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Sequence

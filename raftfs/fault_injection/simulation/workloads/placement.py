@@ -5,8 +5,6 @@ removal of draining members, which the service allows once other members have th
 name a witness if there are enough members, and a wiped member is replaced without being drained.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Collection, Mapping, Sequence

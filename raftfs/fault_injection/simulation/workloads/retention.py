@@ -1,7 +1,5 @@
 """A simulated client that proposes every kind of command against locked versions and snapshots."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ The clients share a few contents, so a chunk is often put again just before it w
 return the correct bytes or an error.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ They follow the volume's top directory, so write permission there also applies t
 docs/design/volumes.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

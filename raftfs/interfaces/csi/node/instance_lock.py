@@ -1,7 +1,5 @@
 """Keeps a replacement pod from starting its work while its predecessor is still running."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import logging

@@ -1,7 +1,5 @@
 """The messages of CSI v1 and of the kubelet's plugin registration, with only the fields that the plugin uses."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, Final
 

@@ -1,8 +1,6 @@
 """Evicts pods whose mount has died, because a new mount cannot reach a running container, and reports and expires
 unsaved files."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Changes the kernel's mount table. Nothing here sends a request to a mounted file system."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -4,8 +4,6 @@ that exceed their memory limit.
 The mounts end when this process does, so it does nothing else: it has no socket, and never contacts a cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """The node plugin: one socket in the kubelet's registry directory, which serves both registration and CSI."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import AsyncExitStack

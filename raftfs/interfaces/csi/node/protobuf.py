@@ -6,13 +6,9 @@ or messages. Unknown fields are skipped, as the format requires.
 The plugin needs only a few messages, which do not justify a dependency on ``protobuf`` and generated code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Annotated, Any, Final, TypeVar, get_args, get_origin, get_type_hints
-
-M = TypeVar("M")
+from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
 _VARINT, _LENGTH_DELIMITED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}  # by wire type
@@ -40,7 +36,7 @@ def encode(message: Any) -> bytes:
     return b"".join(parts)
 
 
-def decode(data: bytes, kind: type[M]) -> M:
+def decode[M](data: bytes, kind: type[M]) -> M:
     """Raises ValueError if ``data`` is malformed."""
     message, fields = kind(), _fields(kind)
     for number, raw in _split(data):

@@ -1,7 +1,5 @@
 """Serves coroutine functions as unary gRPC methods."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping

@@ -3,8 +3,6 @@
 A call holds its volume's lock only to change local state, never while it waits for the store or for a mount process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -13,8 +13,6 @@ never reach a disk, and a reboot removes the records together with the mounts.
 The mounter can be several releases older than the plugin, so this layout can only be extended.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Mapping

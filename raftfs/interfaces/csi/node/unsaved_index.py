@@ -1,7 +1,5 @@
 """The plugin's view of the node's unsaved files. The disk is accessed in a thread, and each record is read once."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """The limits on each volume's use of its node, and the checks of whether the node can take another volume."""
 
-from __future__ import annotations
-
 import mmap
 from pathlib import Path
 from typing import Final
@@ -61,6 +59,6 @@ def private_memory_bytes(pid: int) -> int:
     """Return a child's resident memory without mapped files, which all mounts share."""
     try:
         resident, shared = Path(f"/proc/{pid}/statm").read_text().split()[1:3]
-    except (FileNotFoundError, ProcessLookupError):  # it is exiting
+    except FileNotFoundError, ProcessLookupError:  # it is exiting
         return 0
     return (int(resident) - int(shared)) * mmap.PAGESIZE

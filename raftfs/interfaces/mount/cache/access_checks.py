@@ -9,8 +9,6 @@ The kernel retries once, and only calls that name a path. A second ESTALE would 
 retry are exempt. That is safe because their attributes then come from the store (``Rejection.rechecked``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ format 6, an unchanged mark is the only sign of such a modification. Mounts of r
 every format, and a mount cannot know whether any of them is running, so it always writes the mark.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Asking the kernel to forget them instead would detach any mount points and working directories among them.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ kernel may hold its references indefinitely, so the least recently used inodes a
 restored when a request or a change in the store refers to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import time

@@ -1,7 +1,5 @@
 """Inodes: the mount's cached state of each file or directory, valid until the watch reports a change."""
 
-from __future__ import annotations
-
 import errno
 import stat
 import time

@@ -3,8 +3,6 @@
 The mount's own changes are reported too, and skipped because the cached entry already has their revision.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 
@@ -173,7 +171,7 @@ class CacheInvalidator:
             try:
                 if not node.is_current and not await self._view.refresh(node):
                     return
-            except (RaftfsError, FuseError):
+            except RaftfsError, FuseError:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     def _mark_subtree_stale(self, top: Inode, revision: StoreRevision) -> None:

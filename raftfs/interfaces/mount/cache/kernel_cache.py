@@ -8,8 +8,6 @@ mount invalidates the attributes of all files before it renews such a lease.
 Invalidating attributes never blocks. Expiring a name can, so ``kernel_names`` handles the calls that arrive meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import stat
 from collections.abc import Callable

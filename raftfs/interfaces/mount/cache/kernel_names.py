@@ -13,8 +13,6 @@ exists under the old path and ``/proc/TID/syscall`` shows none of these calls.
 the record of rejections is kept here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The names of recently listed directories, so that a repeated listing needs only a validation."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from typing import Final, NamedTuple

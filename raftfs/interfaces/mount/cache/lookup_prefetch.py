@@ -1,7 +1,5 @@
 """Lists a directory ahead of time when a program looks up its uncached names one by one, as ``git status`` does."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -7,8 +7,6 @@ Versions are tracked by their paths in the watch's events. The inode table canno
 change it before the watch reports why.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftfs.client.http.read_holds import ReadHolds

@@ -4,8 +4,6 @@ A program gets EACCES as soon as it opens a file for writing, or creates or rena
 the store, the error would come from ``close``, whose result few programs check.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -98,7 +96,7 @@ class WritePermissions:
                 grants = (await self._store.auth.whoami()).grants
             except legacy.NO_WHOAMI:
                 return
-            except (Unauthorized, Forbidden):
+            except Unauthorized, Forbidden:
                 grants = []
                 self.is_rejected = True
             else:

@@ -1,7 +1,5 @@
 """Decides when a busy mount repeats a check in the background, so that no call has to wait for it after it expires."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _LATENCIES_AHEAD: Final = 8

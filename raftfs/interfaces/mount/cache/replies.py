@@ -1,7 +1,5 @@
 """Encodes attributes and directory entries for FUSE replies."""
 
-from __future__ import annotations
-
 import stat
 import time
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Such a store can reuse revision numbers. The mount's caches and conditional save
 old data as current, and overwrite versions that it has never seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys
@@ -14,7 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from contextvars import ContextVar
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api import legacy
@@ -32,7 +30,6 @@ from raftfs.models import Bookmark, WatchEvent
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 VERIFY_INTERVAL_S: Final = 1.0  # a rollback that completes within this time can go undetected
 # The responses of other routes may name revisions that a standby hides.
@@ -66,7 +63,7 @@ class RollbackGuardedClient(MountClient):
     def _transport(self) -> Transport:
         return Transport(Channel(self.options, self._channel_profile), self._caller_credentials, observer=self)
 
-    async def observe_call(
+    async def observe_call[T](
         self, request: Request, consume: Consumer[T], send: Callable[[Request, Consumer[T]], Awaitable[T]]
     ) -> T:
         revision = StoreRevision(0)
@@ -178,7 +175,7 @@ class RollbackGuardedClient(MountClient):
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]]]:
         try:
             async with aclosing(super()._watch_with_bookmarks(path, since, progress=progress)) as steps:
                 async for position, events in steps:
@@ -190,7 +187,7 @@ class RollbackGuardedClient(MountClient):
 
     async def _watch_until_disconnect(
         self, path: StorePath, since: StoreRevision | Bookmark | None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]]]:
         # A disconnect suggests an election, whose timeline starts only with the next change.
         first: Bookmark | None = None
         try:

@@ -10,8 +10,6 @@ that was closed before, so it needs a request that was sent after the call start
 store's revision serves as a validation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The store's tree as programs see it: served from the cache while that is known to be current, else from the store."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import stat
@@ -165,7 +163,7 @@ class CachedView:
             return False
         try:
             await self.store.read_entry(paths.join(parent_path, name))
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return False
         return True
 
@@ -386,7 +384,7 @@ class CachedView:
             needs_hint = node is self.tree.root or not self.store.has_fast_lookups
             try:
                 observed = await self.store.read_entry(path, is_directory=node.is_directory and needs_hint)
-            except (NotFound, NotADirectory):
+            except NotFound, NotADirectory:
                 await self.detach_unless_moved(node, path)
                 continue
             self.validator.note_store_revision(observed.revision, observed.sent_s)

@@ -1,7 +1,5 @@
 """The read cache: blocks of open files, under one memory limit for all files."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import OrderedDict

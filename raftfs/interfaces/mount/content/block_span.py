@@ -1,7 +1,5 @@
 """Fetches consecutive blocks of the read cache in one request, which takes much less CPU time than one request each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
@@ -9,7 +7,7 @@ from typing import TypeAlias
 
 from raftfs.interfaces.mount.content.block_cache import has_fetch_failed
 
-ReadBlocks: TypeAlias = Callable[[int, int], AsyncGenerator[memoryview, None]]
+ReadBlocks: TypeAlias = Callable[[int, int], AsyncGenerator[memoryview]]
 """Requests blocks, given the number of the first one and their count."""
 
 

@@ -1,7 +1,5 @@
 """The limits on a mount's use of its machine."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """A file's unsaved changes, held separately from the stored version so that they can also be applied to a newer one."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass

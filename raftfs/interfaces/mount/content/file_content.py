@@ -4,8 +4,6 @@ and every few seconds.
 A hole is saved as repeated references to one upload of zeros.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -242,7 +240,7 @@ class FileContent:
             reader = self._reader
             try:
                 return await reader.read(start, stop)
-            except (Pruned, Conflict, NotFound):
+            except Pruned, Conflict, NotFound:
                 if self._reader is reader and not await self._try_reopen_pruned_reader(reader):
                     raise FuseError(errno.ESTALE) from None
 
@@ -348,7 +346,7 @@ class FileContent:
                 raise FuseError(errno.EOPNOTSUPP)
             try:
                 held = await self._store.hold_slice(path, part, self._staged)
-            except (Pruned, Conflict, NotFound):
+            except Pruned, Conflict, NotFound:
                 raise FuseError(errno.EOPNOTSUPP) from None
             self._dirty.insert_remote_extent(start, length, held)
             self._touch()
@@ -539,7 +537,7 @@ class FileContent:
         try:
             async with asyncio.timeout(_COPY_FETCH_TIMEOUT_S):
                 fetched = [(start, await self._read_version(start, stop)) for start, stop in ranges]
-        except (RaftfsError, FuseError, TimeoutError):
+        except RaftfsError, FuseError, TimeoutError:
             return []
         return fetched if Contents.of(self._version.entry) == contents else []
 
@@ -642,7 +640,7 @@ class FileContent:
                 return None
         try:
             result = await self._store.append_all(appends, entry.revision, changes, self._locks.lease_for_paths(path))
-        except (InvalidRequest, TooLarge):  # for example, it shares too many chunks with a copy that has grown
+        except InvalidRequest, TooLarge:  # for example, it shares too many chunks with a copy that has grown
             return None
         return self._entry_after_appends(path, result, changes)
 

@@ -1,7 +1,5 @@
 """Reads one version of a file, with readahead for sequential reads and block caching for repeated random reads."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from itertools import pairwise
@@ -168,7 +166,7 @@ class FileVersionReader:
     async def _fetch_block(self, number: int) -> memoryview:
         return await fetch_single_block(self._read_blocks, number)
 
-    def _read_blocks(self, first: int, count: int) -> AsyncGenerator[memoryview, None]:
+    def _read_blocks(self, first: int, count: int) -> AsyncGenerator[memoryview]:
         stop = min((first + count) * BLOCK_BYTES, self.observed.entry.size)
         if self._on_disk is not None:
             return self._on_disk.read_blocks(first * BLOCK_BYTES, stop, BLOCK_BYTES)

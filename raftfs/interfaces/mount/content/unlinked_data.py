@@ -2,8 +2,6 @@
 
 Such a file cannot be saved to the store. In memory, its data would use up the write buffer that all files share."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """What the local copy of an unsaved file changes in which stored version. ``unsaved_recovery`` applies it later."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

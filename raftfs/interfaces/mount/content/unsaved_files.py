@@ -10,8 +10,6 @@ copy, an empty *loss marker* takes its place, whose name tells which file it was
 ``unsaved_writer`` writes copies, ``unsaved_limits`` decides which to evict, and ``unsaved_recovery`` saves them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -112,7 +110,7 @@ def list_unsaved(directory: Path) -> Iterator[UnsavedFileRecord]:
     """Yield the unsaved files in a directory, oldest first. Raise PermissionError if it belongs to another user."""
     try:
         copies = sorted(directory.iterdir())  # ``glob`` would treat an unreadable directory as empty
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     for copy in copies:
         if (record := read_record(copy)) is not None:
@@ -132,7 +130,7 @@ def read_record(copy: Path) -> UnsavedFileRecord | None:
         about = msgspec.convert(json.loads((copy / ABOUT_FILE).read_bytes()), About)
         record = record._replace(**msgspec.structs.asdict(about))
         return _with_state(record)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return record if copy.is_dir() else None
 
 

@@ -7,8 +7,6 @@ A copy's directory name ends with all that the decisions need, so mounts share n
 Copies without that suffix, from mounts without limits or from older releases, are neither counted nor deleted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os

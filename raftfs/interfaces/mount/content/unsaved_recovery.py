@@ -4,8 +4,6 @@ Each copy is one write, which is conditional on the version that the program cha
 the store has its data. A run that was interrupted in between finds the data there, and does not write it again.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os
@@ -238,7 +236,7 @@ class _Copy:
             )
         except AlreadyExists:
             raise _Conflicting("another client has used this name since") from None
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             raise _Conflicting("its directory was moved or deleted") from None
 
     async def _create_directories(self) -> None:
@@ -338,7 +336,7 @@ class _Copy:
     async def _find(self, path: str) -> Entry | None:
         try:
             return await self._client.stat(path)
-        except (NotFound, NotADirectory):
+        except NotFound, NotADirectory:
             return None
 
     async def _has_changed_ranges(self, stored: Entry) -> bool:

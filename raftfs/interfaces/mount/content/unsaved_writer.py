@@ -1,7 +1,5 @@
 """Writes a mount's local copies of unsaved files, in the layout that ``unsaved_files`` describes."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import logging

@@ -4,8 +4,6 @@ The error persists until the last descriptor is closed. Reporting it only once i
 its inherited descriptors and ignores the result.
 """
 
-from __future__ import annotations
-
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.kernel.channel import FuseError
 

@@ -1,7 +1,5 @@
 """The event loop's interface to the cache directory. Only reads from the page cache happen on the loop itself."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Reads one version of a file through the disk cache."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -71,7 +69,7 @@ class CachedVersion:
             self._cache.count_miss(part.chunk, self._fetch_chunk)
         return data
 
-    async def read_blocks(self, start: int, stop: int, block_bytes: int) -> AsyncGenerator[memoryview, None]:
+    async def read_blocks(self, start: int, stop: int, block_bytes: int) -> AsyncGenerator[memoryview]:
         """Like ``MountClient.read_blocks``. From the first miss on, the blocks come from the store, and are cached."""
         await self._wait_for_listing(stop)
         while start < stop and (data := await self.read_cached(start, min(start + block_bytes, stop))):

@@ -4,8 +4,6 @@ A checksum also covers the chunk's digest and the block's number. Any block can 
 data that is torn, truncated, misplaced or from another chunk never passes. This is why the files need no fsync.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from blake3 import blake3

@@ -4,8 +4,6 @@ Writers hold a lock on the directory. The file ``usage`` has an upper bound of t
 each write, and recounted when a mount starts, when it reaches the limit, and when it is unreadable.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

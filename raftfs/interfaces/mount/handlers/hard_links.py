@@ -1,7 +1,5 @@
 """``-o link=copy``: the store has no hard links, so ``link`` creates an atomic, exclusive copy."""
 
-from __future__ import annotations
-
 import errno
 import time
 from typing import NamedTuple
@@ -104,7 +102,7 @@ class HardLinkHandler:
         transaction.rename(origin, path, replace=True, if_match=node.entry.revision)
         try:
             result = await self._store.commit(transaction, lease=self._locks.lease_for_paths(origin, path))
-        except (PreconditionFailed, NotFound, NotADirectory):
+        except PreconditionFailed, NotFound, NotADirectory:
             return False
         self._view.note_local_namespace_change(result.revision, result.revision, old_parent, parent)
         old_parent.drop_possible_child_name(old_name)

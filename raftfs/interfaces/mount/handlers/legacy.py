@@ -4,8 +4,6 @@ Such a cluster does not record when a directory's names change, so the mount wri
 directory's metadata a few seconds later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

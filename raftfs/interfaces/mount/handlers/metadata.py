@@ -1,7 +1,5 @@
 """Modes, owners, times and extended attributes, all of which are stored in a file's metadata."""
 
-from __future__ import annotations
-
 import errno
 import time
 from collections.abc import AsyncIterator
@@ -74,7 +72,7 @@ class MetadataHandlers:
             revision = None if node.is_directory else node.entry.revision
             try:
                 entry = await self._store.set_metadata(path, changes, if_match=revision)
-            except (NotFound, NotADirectory, PreconditionFailed):
+            except NotFound, NotADirectory, PreconditionFailed:
                 await self._view.refresh(node)
                 continue
             self._view.validator.note_local_change_revisions(entry.revision, entry.revision)

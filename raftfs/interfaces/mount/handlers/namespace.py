@@ -1,7 +1,5 @@
 """Creates, deletes and renames files and directories. Each system call is one atomic change in the store."""
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets
@@ -10,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
@@ -33,8 +31,6 @@ from raftfs.interfaces.mount.store_client import EntryAtRevision
 from raftfs.interfaces.mount.writeback import Writeback
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
-
-T = TypeVar("T")
 
 _NO_REPLACE, _EXCHANGE = 1, 2  # flags of renameat2
 _STALE_RENAME_ERRORS: Final = (AlreadyExists, NotFound, NotADirectory, IsADirectory, PreconditionFailed)
@@ -110,7 +106,7 @@ class NamespaceHandlers:
         """Return True if a file lock covers this name, so that ``Writeback``, which uses no lease, must not save it."""
         return self._locks.lease_for_paths(self._view.child_path(parent, name)) is not None
 
-    async def _run_retrying_if_parent_moved(
+    async def _run_retrying_if_parent_moved[T](
         self, parent: Inode, name: str, operation: Callable[[str], Awaitable[T]]
     ) -> T:
         """Call ``operation`` with the path of a name in a directory, and retry if the directory has moved meanwhile."""
@@ -118,7 +114,7 @@ class NamespaceHandlers:
             parent_path = self._tree.path(parent)
             try:
                 return await operation(self._view.child_path(parent, name))
-            except (NotFound, NotADirectory):
+            except NotFound, NotADirectory:
                 if parent_path is None or not await self._view.has_directory_moved(parent, parent_path):
                     raise
 
@@ -269,7 +265,7 @@ class NamespaceHandlers:
             await self._detach_removed_inode(node, paths.join(parent_path, name))
         return b""
 
-    async def _change_unless_parent_moved(
+    async def _change_unless_parent_moved[T](
         self, node: Inode | None, path: str, change: Callable[[FileRevision | None], Awaitable[T]]
     ) -> T:
         """Delete or rename ``node`` with ``change``, whose argument is the revision to require, if any. Raise NotFound

@@ -1,7 +1,5 @@
 """Open files: reading, writing, saving and locking them."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -11,7 +9,7 @@ import stat
 from collections.abc import Awaitable, Callable, Coroutine
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import Slice
@@ -42,7 +40,6 @@ from raftfs.interfaces.mount.writeback import BATCHED_FILE_BYTES_MAX, Writeback
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _BACKGROUND_SAVES_MAX: Final = 64  # at once
 _MAPPED_AGE_S_MIN: Final = 1.0  # most files are closed sooner, which writes their mapped pages back
@@ -592,7 +589,7 @@ class OpenFiles:
             await (self._try_to_save(other) if sqlite_files.is_wal_index(node) else self.save(other))
         await self.save(node)
 
-    async def _send_lock_request_with_refresh(self, node: Inode, send: Callable[[], Awaitable[T]]) -> T:
+    async def _send_lock_request_with_refresh[T](self, node: Inode, send: Callable[[], Awaitable[T]]) -> T:
         """Send a lock request, first fetching the file's inode number and current path if necessary."""
         if node.entry.inode is None:
             await self._view.refresh(node)

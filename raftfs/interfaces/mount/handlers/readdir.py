@@ -3,8 +3,6 @@
 The kernel must not cache listings, because it would serve ``rewinddir`` without asking the mount.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import stat
@@ -163,7 +161,7 @@ class OpenDirectory:
             sent_s = asyncio.get_running_loop().time()
             try:
                 page = await self._store.read_directory_page(path, _FIRST_PAGE_ENTRIES)
-            except (NotFound, NotADirectory):
+            except NotFound, NotADirectory:
                 if not await self._view.has_directory_moved(self._node, path):
                     raise
             else:

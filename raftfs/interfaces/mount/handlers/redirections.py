@@ -7,8 +7,6 @@ not tell the two apart: it reports each ``close`` with FLUSH, and the last one o
 The save is therefore left out only if /proc shows another descriptor of the same handle, whose FLUSH will follow.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple
 

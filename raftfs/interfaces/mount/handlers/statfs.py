@@ -1,7 +1,5 @@
 """Handles STATFS with the quota of the mounted directory, or with the cluster's capacity where there is none."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress
@@ -74,7 +72,7 @@ class StatfsHandler:
                 return
             try:
                 self._quota = await self._store.admin.quotas.show(self._path)
-            except (Forbidden, NoSuchRoute, NotFound, NotADirectory):  # no quota that this mount can know of
+            except Forbidden, NoSuchRoute, NotFound, NotADirectory:  # no quota that this mount can know of
                 self._quota = None
             self._quota_fetched_s = time.monotonic()
 

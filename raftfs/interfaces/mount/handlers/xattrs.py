@@ -1,8 +1,6 @@
 """Extended attributes: ``user.NAME`` maps to the file's metadata key NAME. Values that are not printable text are
 stored in base64, and names that are not usable as keys get the prefix ``xattr:``."""
 
-from __future__ import annotations
-
 import binascii
 import errno
 import re

@@ -1,7 +1,5 @@
 """The constants and structures of ``linux/fuse.h``, protocol version 7.31 (Linux 5.4). Newer kernels support it too."""
 
-from __future__ import annotations
-
 from enum import IntEnum, IntFlag
 from struct import Struct
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The kernel needs only a moment between two steps of a call. But the call also wa
 election or a slow network delays a response, or as the mount process gets no CPU time. Those waits are added.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Most requests are served from memory within the same loop iteration. A handler that has to wait becomes a task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -103,7 +101,7 @@ class FuseChannel:
         for _ in range(_REQUESTS_PER_TICK):
             try:
                 length = os.readv(self._descriptor, [self._buffer])
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
             except OSError as error:
                 if error.errno == errno.ENOENT:  # the request was interrupted before it was read

@@ -3,8 +3,6 @@
 Files are compared by device and inode number, which are the same in every bind mount, namespace and chroot.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

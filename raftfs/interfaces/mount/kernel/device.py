@@ -4,8 +4,6 @@ When its process dies, a mount stays in place and every call fails with ENOTCONN
 ``auto_unmount`` option is not used, because programs would then silently use the underlying local directory.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

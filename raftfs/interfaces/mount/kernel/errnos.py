@@ -1,7 +1,5 @@
 """Maps errors of the store to the ``errno`` that programs receive."""
 
-from __future__ import annotations
-
 import errno
 import logging
 

@@ -4,8 +4,6 @@ Its arguments are a descriptor of the FUSE device and a number of threads. Stand
 message is a directory's node ID followed by notifications, and the response is that ID. The first response is 0.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import select

@@ -4,8 +4,6 @@ A thread that accesses its own mount cannot exit until the mount replies. If the
 would come: the process would never exit, and programs would hang instead of getting an error.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from contextlib import suppress

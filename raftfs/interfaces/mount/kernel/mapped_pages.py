@@ -4,8 +4,6 @@ On its own, the kernel does so after about 30 seconds, and it does not tell the 
 writes the pages back without evicting them. A child process calls it; ``helper_process`` explains why.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 import subprocess

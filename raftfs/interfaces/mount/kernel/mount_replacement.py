@@ -4,8 +4,6 @@
 mount is moved beneath the dead one, which is then unmounted.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from pathlib import Path

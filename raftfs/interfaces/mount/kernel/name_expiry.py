@@ -6,8 +6,6 @@ exit, and programs would hang instead of getting an error. The child has its own
 mount process dies, the kernel fails the requests that it had read, and the child fails the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -4,8 +4,6 @@ A thread is unknown if it is outside the mount's PID namespace (the kernel then 
 Every function then gives the answer that is safe without it.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os
@@ -138,7 +136,7 @@ def is_dying(thread: int) -> bool:
             return bool(int(status[b"SigPnd"], 16) & _SIGKILL_MASK)
         # Only for a thread without memory: reading ``stat`` waits for an ``execve``, which may be waiting for FLUSH.
         fields = (proc_directory(thread) / "stat").read_bytes().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return not _exists(thread)
     except OSError:  # for example, this process has no free descriptor
         return False

@@ -7,8 +7,6 @@ more under it, whatever the outcome of that request.
 After a recall, the mount requests no delegation of that file for ten seconds, since another client is using it too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -8,8 +8,6 @@ Programs that list a directory open it with O_DIRECTORY or O_NONBLOCK. They acqu
 a write. See docs/design/mount.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -184,7 +182,7 @@ class _DirectoryLock:
                 await delegations.lock(target, _WAITER_LOCK._replace(kind="none"))
         except legacy.NO_LOCKS:
             self._warn("directory locks exclude only programs on this machine: upgrade the cluster to share them")
-        except (Unauthorized, Forbidden, FuseError):
+        except Unauthorized, Forbidden, FuseError:
             return self._has_token or await self._may_lock_locally_after_denial()
         except RaftfsError:  # another machine holds the lock, or may hold it
             return self._has_token

@@ -10,8 +10,6 @@ until the open file's last descriptor is closed. The kernel reports that as the 
 has its own handle.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl

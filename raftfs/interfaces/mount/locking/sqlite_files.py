@@ -3,8 +3,6 @@
 SQLite changes a database's journal and write-ahead log without locking them: the lock on the database protects them.
 So the mount fences and saves them together with the database."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from struct import Struct

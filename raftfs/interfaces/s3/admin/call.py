@@ -1,11 +1,9 @@
 """An authenticated request to the admin API: its parameters, and its plain or encrypted JSON bodies."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -17,7 +15,6 @@ from raftfs.interfaces.s3.auth.signature_v4 import Signer
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.protocol.errors import S3Error
 
-_Body = TypeVar("_Body", bound=msgspec.Struct)
 _MESSAGES_OF_MISSING: Final = {
     "XMinioAdminNoSuchPolicy": "The canned policy does not exist. (Specified canned policy does not exist)",
     "XMinioAdminNoSuchUser": "The specified user does not exist. (Specified user does not exist)",
@@ -70,10 +67,10 @@ class AdminCall:
             raise S3Error("EntityTooLarge", f"The body exceeds the limit of {limits.S3_ADMIN_BODY_BYTES_MAX} bytes")
         return await content.read()
 
-    async def read_json(self, kind: type[_Body]) -> _Body:
+    async def read_json[Body: msgspec.Struct](self, kind: type[Body]) -> Body:
         return _decode(await self.read_body(), kind)
 
-    async def read_encrypted_json(self, kind: type[_Body]) -> _Body:
+    async def read_encrypted_json[Body: msgspec.Struct](self, kind: type[Body]) -> Body:
         body = await self.read_body()
         self._key = await self._deriver.derive(self._secret, encryption.salt_of(body))
         return _decode(encryption.decrypt(self._key, body), kind)
@@ -85,7 +82,7 @@ class AdminCall:
         return Response(body, headers={"Cache-Control": "no-store"}, content_type="application/octet-stream")
 
 
-def _decode(data: bytes, kind: type[_Body]) -> _Body:
+def _decode[Body: msgspec.Struct](data: bytes, kind: type[Body]) -> Body:
     try:
         return msgspec.json.decode(data, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -1,7 +1,5 @@
 """``mc admin info``, ``mc quota``, and the usage that ``mc stat`` shows for a bucket."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec
@@ -84,5 +82,5 @@ async def set_quota(call: AdminCall) -> Response:
 async def _read_quota(call: AdminCall) -> Quota:
     try:
         return await call.store.admin.quotas.show(bucket_path(call.parameter("bucket")))
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         raise S3Error("NoSuchBucket") from None

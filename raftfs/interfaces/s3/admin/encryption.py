@@ -4,8 +4,6 @@ A body is a salt, one byte that names the cipher, a nonce, and sealed fragments.
 and the last one is marked, so that none can be reordered or dropped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from concurrent.futures import ThreadPoolExecutor

@@ -1,11 +1,9 @@
 """``mc admin policy``. The nodes translate a policy into grants, and reject what they cannot represent."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -15,7 +13,6 @@ from raftfs.interfaces.s3.admin.call import AdminCall, AdminError, missing_as
 from raftfs.interfaces.s3.admin.users import NO_SUCH_USER
 from raftfs.interfaces.s3.protocol.errors import S3Error
 
-_T = TypeVar("_T")
 _NO_SUCH_POLICY: Final = "XMinioAdminNoSuchPolicy"
 NO_GROUPS: Final = "raftfs has no groups: attach the policies to each user"
 
@@ -94,7 +91,7 @@ async def replace_attachments(call: AdminCall) -> Response:
     return Response()
 
 
-async def _naming_what_is_missing(call: AdminCall, user: str, change: Awaitable[_T]) -> _T:
+async def _naming_what_is_missing[T](call: AdminCall, user: str, change: Awaitable[T]) -> T:
     """Await a change of the user's policies. The nodes have one error for a missing user and for a missing policy."""
     try:
         return await change

@@ -1,7 +1,5 @@
 """Recognizes requests to the admin API, routes them, and renders their errors as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 

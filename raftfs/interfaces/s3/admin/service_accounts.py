@@ -1,7 +1,5 @@
 """``mc admin user svcacct`` and ``mc admin accesskey``. A key without ``admin:/`` manages its own service accounts."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from datetime import UTC, datetime
@@ -163,7 +161,7 @@ def _policy_text(policy: msgspec.Raw) -> str | None:
         return None
     try:
         msgspec.json.decode(policy, type=_EmptyAccessPolicy)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return text
     return ""
 

@@ -1,7 +1,5 @@
 """``mc admin user``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

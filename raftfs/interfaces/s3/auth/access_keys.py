@@ -1,7 +1,5 @@
 """Access keys: their cached secrets, and for each key a view of the gateway's client that uses the key's token."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import time

@@ -4,8 +4,6 @@ The string to sign joins names and values without escaping them. A URL's holder 
 into another request with the same signature, so requests whose string can be read in two ways are rejected.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from base64 import b64encode

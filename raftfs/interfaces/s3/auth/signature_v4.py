@@ -4,8 +4,6 @@ The signature covers a hash of the payload, which ``body`` verifies while the bo
 client's side, for reading from another S3 store.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re
@@ -207,7 +205,7 @@ def parse_http_date(text: str) -> datetime:
     try:
         date = parsedate_to_datetime(text)
         return date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC)
-    except (ValueError, TypeError, IndexError, OverflowError):
+    except ValueError, TypeError, IndexError, OverflowError:
         raise _invalid_date_error() from None
 
 

@@ -3,8 +3,6 @@
 As in S3 keys, directory paths end with a slash here. A directory is an object only if a client created it as a key.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Final, Literal, NamedTuple
 
@@ -77,7 +75,7 @@ async def object_changes(
     elif changed.kind == "file":
         try:
             entry = await store.stat(changed.path, revision=after)
-        except (errors.Pruned, errors.NotFound):  # the version has since been deleted
+        except errors.Pruned, errors.NotFound:  # the version has since been deleted
             entry = None
         yield ObjectChange(changed.path, False, changed.size, entry)
     else:
@@ -93,7 +91,7 @@ async def _objects_at_revision(
     """Yield the objects in a directory at a past revision, sorted by ``sort_key``."""
     try:
         top = await store.stat(changed.path.removesuffix("/") or "/", revision=revision)
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         return
     if top.type != "directory":
         return

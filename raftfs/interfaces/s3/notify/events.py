@@ -1,7 +1,5 @@
 """S3 events, and their records in the formats of AWS and MinIO."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NamedTuple
 from urllib.parse import quote_plus
 

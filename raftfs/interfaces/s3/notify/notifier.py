@@ -1,7 +1,5 @@
 """The notifier of one receiver: acquires the receiver's lease, then watches the tree and posts notifications."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ The position includes the last path within an event, so that the notifications f
 Saves are rate-limited, and a change to a position file never triggers another save.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from typing import Final

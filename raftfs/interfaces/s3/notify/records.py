@@ -1,7 +1,5 @@
 """Construction of the webhook messages for the changes that match a bucket's notification rules."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import AsyncIterator

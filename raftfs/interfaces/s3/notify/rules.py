@@ -1,7 +1,5 @@
 """A bucket's notification rules, which select the events and keys that each receiver is notified of."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple

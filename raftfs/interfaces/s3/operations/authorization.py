@@ -8,8 +8,6 @@ If the grants of a key's last request allow the operation, it runs without fetch
 conditional on their digest, and nothing is revealed until a node has confirmed them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -163,7 +161,7 @@ async def _read_if_public(call: S3Call, operation: S3Operation, denial: S3Error)
         await _probe(call, operation, denial)
         call.store = call.anonymous_store
         return await operation.handler(call)
-    except (errors.Unauthorized, errors.Forbidden):
+    except errors.Unauthorized, errors.Forbidden:
         raise denial from None
     except S3Error as error:
         if error.code in ("InvalidAccessKeyId", "AccessDenied"):

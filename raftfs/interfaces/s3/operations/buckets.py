@@ -1,7 +1,5 @@
 """The operations on buckets, which are the top-level directories."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final, Unpack
@@ -123,7 +121,7 @@ async def create_bucket(call: S3Call) -> Response:
     await bucket_shares.end_public_access_if_missing(call)
     try:
         await _create_directory(call, settings, wants_lock=wants_lock)
-    except (errors.AlreadyExists, errors.PreconditionFailed):
+    except errors.AlreadyExists, errors.PreconditionFailed:
         await _require_same_bucket(call, settings, wants_lock=wants_lock, wants_acl=wants_acl)
     else:
         if wants_acl:
@@ -198,7 +196,7 @@ async def delete_bucket(call: S3Call) -> Response:
         raise S3Error("BucketNotEmpty", errors.without_operation_index(error.detail), BucketName=call.bucket) from None
     except errors.DirectoryNotEmpty:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     with already_applied("The bucket was deleted"):
         await bucket_shares.end_public_access_if_missing(call)

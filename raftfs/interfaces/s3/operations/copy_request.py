@@ -1,11 +1,9 @@
 """The source and the directives of a server-side copy."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from raftfs.client.api.versions import LocatedEntry, locate
@@ -23,7 +21,6 @@ from raftfs.interfaces.s3.protocol.request import S3Request, decode_text
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import FilePart
 
-_T = TypeVar("_T")
 _MODIFYING_HEADERS: Final = (
     "x-amz-storage-class",
     "x-amz-website-redirect-location",
@@ -156,9 +153,9 @@ class CopyRequest:
         return self.content_type or attributes.stored_content_type(found.entry), metadata
 
 
-async def write_in_place(
-    source: Entry, condition: WriteCondition, write: Callable[[WriteCondition], Awaitable[_T]]
-) -> _T:
+async def write_in_place[T](
+    source: Entry, condition: WriteCondition, write: Callable[[WriteCondition], Awaitable[T]]
+) -> T:
     """Write a copy over its source, which was looked up earlier and must not replace a newer write."""
     if condition.if_absent:
         return await write(condition)

@@ -3,8 +3,6 @@
 The gateway looks at the source only to compute a checksum, to explain a rejection, and for keys that are directories.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """The items of a delete request, and their outcomes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from raftfs.interfaces.s3.conditions import DeleteCondition

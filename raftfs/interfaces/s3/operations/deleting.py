@@ -1,8 +1,6 @@
 """Object deletion. In a versioned bucket, a delete creates a delete marker. Deleting a specific version or delete
 marker is permanent; if it was the newest, the previous version becomes current."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Everything is deleted with the client's own key, so the nodes enforce its permissions, and object lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable
@@ -40,7 +38,7 @@ async def delete_bucket(call: S3Call) -> Response:
     await _reject_if_lock_is_enabled(call)
     try:
         await call.store.buckets.delete(call.bucket, force=True)
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     return Response(status=204)
 

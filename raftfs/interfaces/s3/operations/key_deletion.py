@@ -1,7 +1,5 @@
 """Sends the keys of a request to the leader, which authorizes and deletes them, and translates its results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final

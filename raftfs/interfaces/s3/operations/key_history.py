@@ -1,7 +1,5 @@
 """The history of a key as S3 clients see it; ``raftfs.common.bucket_versions`` decides which entries are versions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ marker's is that of the removal. The gateway searches the key's history, writes 
 its directory, and creates a share for each public object.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
@@ -153,7 +151,7 @@ async def share_version(call: S3Call, revision: FileRevision) -> None:
         return
     try:
         await call.store.shares.create(call.path, public=True, revision=revision)
-    except (errors.NotFound, errors.PreconditionFailed):
+    except errors.NotFound, errors.PreconditionFailed:
         pass  # another client has replaced or removed it
     except errors.AlreadyExists as error:
         raise share_conflict_error(error) from None

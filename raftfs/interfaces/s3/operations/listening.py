@@ -4,8 +4,6 @@ Each listener has its own watch, which its access key opens, so the nodes decide
 when the key is revoked. Events are read only as fast as the client receives them, so a slow one needs no queue.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
@@ -69,7 +67,7 @@ def _counting_listener(owner: str | None, listeners_max: int) -> Iterator[None]:
             del _listeners[owner]
 
 
-async def _stream(call: S3Call, subscription: rules.Subscription) -> AsyncGenerator[bytes, None]:
+async def _stream(call: S3Call, subscription: rules.Subscription) -> AsyncGenerator[bytes]:
     """Yield an empty piece once the watch is open, and then the response. If events would be lost, for example because
     they were pruned, the error aborts the response."""
     top = paths.ROOT

@@ -1,7 +1,5 @@
 """Object listings in S3 order, which compares whole keys byte by byte."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, urlsafe_b64encode
 from functools import lru_cache

@@ -4,8 +4,6 @@ All state is kept in the cluster as unfinished store uploads, so any gateway can
 abandoned one expires like any other upload (``upload_expiry_s``). ``protocol.upload_names`` describes these uploads.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import AsyncIterator, Iterable
@@ -268,7 +266,7 @@ async def upload_part_copy(call: S3Call) -> Response:
             try:
                 await call.store.stage_copy(names.data, call.path, part)
                 sums = await _copied_part_checksums(call, part, upload.algorithm)
-            except (Pruned, Conflict):
+            except Pruned, Conflict:
                 raise S3Error("ServiceUnavailable", "The copy source changed during the copy. Try again.") from None
     await _record_part(call, names, part.length or 0, sums)
     modified = time_from_ms(entry.modified_ms)

@@ -1,7 +1,5 @@
 """Finds and reads the version of an object that a request names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -255,7 +253,7 @@ async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
     """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
     try:
         return await call.for_lookups().store.first_entry_in_key_order(path)
-    except (errors.Unauthorized, errors.Forbidden):  # a public key can be read, but not listed
+    except errors.Unauthorized, errors.Forbidden:  # a public key can be read, but not listed
         with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
             if (found := await call.store.stat(path)).public:
                 return found

@@ -1,7 +1,5 @@
 """The operations that put, get and describe objects and their tags."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits

@@ -1,7 +1,5 @@
 """The operations on bucket policies. The nodes store and enforce a policy; see ``models.bucket_policy``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 
@@ -174,5 +172,5 @@ async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:
         document = await gateway_store.buckets.show_policy(call.bucket)
         is_allowed = document is not None and parse_policy(document, call.bucket).reveals_location
         return is_allowed and not await _is_policy_suspended(call)
-    except (errors.Forbidden, errors.UpgradeUnfinished, ValueError):
+    except errors.Forbidden, errors.UpgradeUnfinished, ValueError:
         return False

@@ -1,7 +1,5 @@
 """Browser-based uploads: a ``multipart/form-data`` POST that is authorized by a signed policy."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json
@@ -151,7 +149,7 @@ class PostPolicy:
             found: Any = json.loads(base64.b64decode(text, validate=True))
             self._expiration = datetime.fromisoformat(found["expiration"])
             self._conditions = [each for given in found["conditions"] for each in _parse_policy_condition(given)]
-        except (binascii.Error, ValueError, KeyError, TypeError):
+        except binascii.Error, ValueError, KeyError, TypeError:
             raise S3Error(
                 "InvalidPolicyDocument", "Invalid Policy: the policy is not a valid JSON policy document."
             ) from None

@@ -5,8 +5,6 @@ with the store's public flag, so an overwrite is private again, as in S3. The no
 block. An ACL only adds access: a ``private`` object is readable if its bucket's ACL or policy says so.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import errors
@@ -113,7 +111,7 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
     the other key's ACL."""
     try:
         return ((await call.for_lookups().store.stat(call.path)).type == "directory") != call.is_directory_key
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         return False
 
 
@@ -160,7 +158,7 @@ async def remove_public_share(call: S3Call, path: str) -> None:
     to the path, so callers must check the result, or also make a change that requires that permission."""
     try:
         await call.store.shares.delete(public_share_name(path))
-    except (errors.NotFound, errors.Forbidden, errors.NoSuchRoute):
+    except errors.NotFound, errors.Forbidden, errors.NoSuchRoute:
         pass  # without writer:/, revoking a share that does not exist is forbidden
     except RaftfsError as error:
         raise to_s3_error(error) from None

@@ -4,8 +4,6 @@ A request for a guarantee or an operation that raftfs does not provide is reject
 the client would rely on it after a success. Unknown or inapplicable names are ignored, as on AWS.
 """
 
-from __future__ import annotations
-
 from functools import cache, lru_cache
 from typing import Final, Literal
 

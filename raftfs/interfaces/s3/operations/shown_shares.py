@@ -8,8 +8,6 @@ The policy's own statements are marked likewise while shares are shown. Whatever
 statements, even if the policy had it already, which tells a repeated grant from a removal that has matched nothing.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

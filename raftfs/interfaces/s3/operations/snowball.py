@@ -4,8 +4,6 @@ Nothing is written until the whole body has been verified and every member has a
 as by a PutObject of its own, with the client's key. A failure at that stage leaves the members that were stored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator

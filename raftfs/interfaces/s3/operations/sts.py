@@ -7,8 +7,6 @@ A temporary key's ID and secret are all that authenticates a request. The sessio
 states the expiry, so that an expired key can be told from an unknown one after the cluster has deleted it.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ No field has a default, so a new operation does not import until each is decided
 checks the request's names, and ``authorization`` checks its key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """ListObjectVersions: a paginated listing of the versions and delete markers of all keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from itertools import groupby

@@ -5,8 +5,6 @@ this gateway start with ``s3:``, which no header name can. Because other clients
 stored with the file's size and are valid only while the size is unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The checksum algorithms of S3, and the base64 form in which clients send and receive checksums."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -104,7 +102,7 @@ def decode(algorithm: str, text: str) -> bytes:
     """Return the digest in a base64 checksum, or raise S3Error if it is not valid for this algorithm."""
     try:
         found = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         found = b""
     if len(found) != len(new_hasher(algorithm).digest()):
         raise S3Error("InvalidRequest", f"Value for {HEADER_PREFIX}{algorithm} header is invalid.")

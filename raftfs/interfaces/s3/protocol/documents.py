@@ -1,7 +1,5 @@
 """The schemas of XML request bodies: the elements that raftfs supports or rejects."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The HTTP response for an ``S3Error``."""
 
-from __future__ import annotations
-
 from raftfs.common import http
 from raftfs.common.http import Response
 from raftfs.common.http.header_names import quote_detail

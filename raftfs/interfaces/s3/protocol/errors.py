@@ -1,7 +1,5 @@
 """S3 error codes with their HTTP statuses, and the translation of store errors into them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final

@@ -1,7 +1,5 @@
 """The effect of a bucket's lifecycle rules on one object or multipart upload."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 from typing import Final

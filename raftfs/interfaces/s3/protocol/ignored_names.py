@@ -1,7 +1,5 @@
 """Logging of the headers, query parameters, form fields and XML elements that the gateway ignores."""
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from typing import Final, Literal

@@ -4,8 +4,6 @@
 filter, and a non-default minimum size for transitions, so that a client reads back the configuration that it wrote.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from datetime import UTC, datetime

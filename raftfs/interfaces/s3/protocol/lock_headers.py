@@ -1,7 +1,5 @@
 """The headers and dates of object lock, and their translation to and from the store's models."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
@@ -55,7 +53,7 @@ def parse_retain_until(text: str) -> int:
     """Return a date in the future as milliseconds since the Unix epoch, rounded up so that no retention ends early."""
     try:
         until_ms = -((_EPOCH - datetime.fromisoformat(text)) // timedelta(milliseconds=1))
-    except (ValueError, TypeError):  # TypeError: it has no time zone
+    except ValueError, TypeError:  # TypeError: it has no time zone
         raise S3Error(
             "InvalidArgument", "The retain until date must be an ISO 8601 time with a zone, like 2040-01-31T00:00:00Z"
         ) from None

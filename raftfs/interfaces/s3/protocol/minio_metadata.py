@@ -1,7 +1,5 @@
 """An object's metadata and tags in the form that MinIO adds to listings, reads and event records."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import quote, urlencode

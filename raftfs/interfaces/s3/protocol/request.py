@@ -3,8 +3,6 @@
 Text is preserved exactly as sent. Whitespace is trimmed only from keywords and numbers that S3 defines.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@
 extended headers of any size.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tarfile
 import zlib

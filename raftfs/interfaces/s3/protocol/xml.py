@@ -4,8 +4,6 @@ A tree maps element names to their contents: a string, number, boolean or time, 
 element. None omits the element.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping, Sequence
@@ -180,7 +178,7 @@ def parse(body: bytes, root: str, schema: Schema) -> Element:
         raise S3Error("MalformedXML")
     try:
         tree = ElementTree.fromstring(body)
-    except (ElementTree.ParseError, ExpatError, ValueError, LookupError):
+    except ElementTree.ParseError, ExpatError, ValueError, LookupError:
         raise S3Error("MalformedXML") from None
     found = Element(tree)
     if found.name != root:

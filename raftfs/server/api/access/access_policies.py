@@ -1,7 +1,5 @@
 """``/v1/access-policies``: named IAM policies, which the node translates into grants before they enter the log."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 from typing import Any, Final

@@ -4,8 +4,6 @@ That check reads the leader's state outside of any order, so concurrent changes 
 permissions than its policies say, never more (``policy_rules.user_grants``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache

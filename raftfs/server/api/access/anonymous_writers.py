@@ -5,8 +5,6 @@ may send it, because the HTTP API offers more than the S3 operations that the po
 bearer token, so that a server which does not know this scheme cannot act with the gateway's permissions.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftfs.common import paths

@@ -5,12 +5,10 @@ therefore passes the certificate's name in a header, which is trusted if the for
 member or a configured frontend. The forwarder's certificate never authenticates the client.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Set
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.rate_limits import AddressRateLimiter
@@ -26,9 +24,7 @@ from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.public_shares import PublicRead, Scope
 from raftfs.server.state.commands import Author, ReadHold
-
-if TYPE_CHECKING:
-    from raftfs.config import AuthConfig
+lazy from raftfs.config import AuthConfig
 
 _BEARER_PREFIX: Final = "bearer "
 _ROOT_AUTHOR: Final = Author("root", "root")

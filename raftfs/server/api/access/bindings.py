@@ -3,8 +3,6 @@
 All routes require ``admin:/``, because deleting a binding also ends sessions that have permissions on other paths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set as AbstractSet
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The routes for S3 gateways that read a node's files themselves (docs/design/local-reads.md)."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from typing import Final
@@ -89,7 +87,7 @@ class LocalReadRoutes(RouteGroup):
                 caller = as_key_caller(caller)
             try:
                 access.require_valid_credentials(self.service.reader, caller)
-            except (errors.Unauthorized, errors.Unavailable):  # the ordinary request reports it
+            except errors.Unauthorized, errors.Unavailable:  # the ordinary request reports it
                 continue
             if not caller.rate_limits():
                 access.note_use(caller)

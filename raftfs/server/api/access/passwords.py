@@ -1,7 +1,5 @@
 """Hashing and checking of share link passwords. Only hashes are stored."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

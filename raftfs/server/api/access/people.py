@@ -1,7 +1,5 @@
 """``/v1/keys`` and ``/v1/people``: a person's own personal keys, and everyone's tokens for administrators."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``/v1/public/{path}`` and ``/v1/public-entries/{path}``: what can be read without a token, and why."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import Any, Final

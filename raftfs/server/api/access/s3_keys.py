@@ -5,8 +5,6 @@ revoked key exactly as it would a revoked token, and so saves the gateway a sepa
 A key with roles has full access and no rate limit, as in earlier releases. Actions and policies are enforced.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from functools import lru_cache

@@ -4,8 +4,6 @@ Browsers get HTML pages; other clients get the file's content. A visitor acts as
 the shared path, so all permission checks apply, even on nodes without access control.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac
@@ -249,5 +247,5 @@ def _basic_auth_password(request: Request) -> str | None:
         return None
     try:
         return base64.b64decode(text.strip(), validate=True).decode("utf-8", "replace").partition(":")[2]
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None

@@ -4,8 +4,6 @@ They need no JavaScript. All text from the store or the visitor is escaped, and 
 ``PAGE_HEADERS`` blocks all scripts. The colours match the dashboard.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import hashlib

@@ -1,7 +1,5 @@
 """``/v1/shares``: manages share links and public paths, which can be read without a token."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

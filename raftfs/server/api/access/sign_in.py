@@ -1,9 +1,7 @@
 """``/v1/providers`` and ``/v1/session``: signing in with an identity provider, and signing out."""
 
-from __future__ import annotations
-
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.common.http import Request, Response, json_response, problem_response
@@ -32,9 +30,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.caller import NODE, CallerScope, current_caller
 from raftfs.server.service.sign_in.sessions import provider_deadline
 from raftfs.server.state.commands import TokenRevoke
-
-if TYPE_CHECKING:
-    from raftfs.config import ProviderConfig
+lazy from raftfs.config import ProviderConfig
 
 _FLOW_ERRORS: Final = (NotFound, ProviderUnavailable, SignInFailed)
 

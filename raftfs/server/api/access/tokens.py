@@ -1,7 +1,5 @@
 """``/v1/tokens`` and ``/v1/whoami``: manages tokens and client certificates, and reports the caller's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """``/v1/users`` and ``/v1/service-accounts``: S3 keys whose permissions come from access policies or from a parent."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``/v1/backups``: the reports from which a cluster knows the age of its backups, and the secrets for a backup."""
 
-from __future__ import annotations
-
 import base64
 import json
 from functools import partial

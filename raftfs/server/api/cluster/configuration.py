@@ -1,8 +1,6 @@
 """``/v1/configuration`` and ``/v1/counters``: lets another cluster take the place of this one, or this one the place of
 another. ``raftfs.copying.portable`` is the client."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial

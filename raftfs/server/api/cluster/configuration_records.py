@@ -1,7 +1,5 @@
 """Translates between the records of ``raftfs.models.configuration`` and the commands that import them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """``/v1/cluster/cors``: the origins whose pages may use this API, and S3 buckets without CORS rules."""
 
-from __future__ import annotations
-
 from raftfs.common.http import Request, Response, json_response
 from raftfs.models import CorsOrigins, CorsRequest
 from raftfs.server.api.protocol.json_writes import json_write_endpoint

@@ -1,7 +1,5 @@
 """Routes for membership changes and leadership transfer. They are writes, so the leader executes them."""
 
-from __future__ import annotations
-
 from raftfs.common.http import Request, Response, json_response
 from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.models import Member, MemberRequest, MoveMemberRequest, NewLeader, TransferRequest

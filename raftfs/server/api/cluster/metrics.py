@@ -1,7 +1,5 @@
 """The Prometheus metrics of a node. HTTP request metrics are in ``raftfs.common.http.monitoring.metrics``."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``/v1/cluster/placement``: reports and changes which members hold the chunks of large files."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import limits

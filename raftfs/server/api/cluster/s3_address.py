@@ -3,8 +3,6 @@
 Gateways are stateless clients of the cluster and are often behind a load balancer, so only the operator knows this.
 """
 
-from __future__ import annotations
-
 from raftfs.common.http import Request, Response, json_response
 from raftfs.models.buckets import S3Address
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation

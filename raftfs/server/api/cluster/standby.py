@@ -1,7 +1,5 @@
 """``/v1/follow``: the standby marker, lag reports and withheld versions of asynchronous replication."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

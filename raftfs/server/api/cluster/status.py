@@ -1,7 +1,5 @@
 """Routes for cluster status, scrubbing, health checks, metrics and the dashboard."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import models

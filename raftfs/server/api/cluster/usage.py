@@ -1,7 +1,5 @@
 """``/v1/cluster/usage``: what uses the disk of each member."""
 
-from __future__ import annotations
-
 from raftfs import limits
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import ROOT

@@ -5,8 +5,6 @@ access to the history, of which that revision becomes a part. Nothing is compres
 compression would cost a node too much CPU time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, aclosing
@@ -145,11 +143,11 @@ def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
 
 async def _stream_with_download_slot(
     files: Files,
-    generate: Callable[[ActiveZipDownload], AsyncGenerator[bytes, None]],
+    generate: Callable[[ActiveZipDownload], AsyncGenerator[bytes]],
     entries: int,
     claims: Sequence[Claim],
     caller: Caller,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield a ZIP file's pieces, while it has a download slot and the read holds of ``claims``. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
     with files.archive_slots.acquire(caller, entries) as slot, ExitStack() as holds:
@@ -169,7 +167,7 @@ async def _stream_with_download_slot(
 
 async def _generate_zip(
     files: Files, stats: AsyncIterator[Stat], base: str, read: ReadOptions, slot: ActiveZipDownload
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the ZIP file in pieces of up to about WRITE_SLICE_BYTES. The caller must have checked permissions."""
     writer, number = ZipWriter(), 0
     async for stat in stats:
@@ -198,7 +196,7 @@ async def _generate_zip(
         yield piece
 
 
-async def _read_file(opened: OpenFile) -> AsyncGenerator[bytes, None]:
+async def _read_file(opened: OpenFile) -> AsyncGenerator[bytes]:
     async with aclosing(opened.read_for_client(0, opened.stat.size)) as pieces:
         async for piece in pieces:
             assert isinstance(piece, bytes)

@@ -1,7 +1,5 @@
 """The routes with which a backup reads only what has changed, and reads it in batches."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

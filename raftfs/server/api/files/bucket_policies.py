@@ -1,7 +1,5 @@
 """``/v1/policies``: the bucket policies of the S3 gateway. Each is stored as a public share of its bucket."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftfs.common import paths

@@ -1,7 +1,5 @@
 """``/v1/buckets``: the top-level directories with their S3 settings, history policy, public access and usage."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``/v1/locks`` and ``/v1/delegations``: byte-range locks, and delegations that let a client grant them locally."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.common.http import Request, Response, json_response

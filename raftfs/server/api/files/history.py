@@ -1,7 +1,5 @@
 """Routes for file history, permanent deletion (``/v1/forget``), snapshots and retention settings."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """``/v1/history-policies``: for how long directories keep the versions of their files."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftfs.common import paths

@@ -1,7 +1,5 @@
 """Routes that delete S3 keys, and put those that end with a slash."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs import errors

@@ -1,7 +1,5 @@
 """``/v1/leases`` and ``/v1/waiters``: exclusive locks with a time to live, and their queues."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

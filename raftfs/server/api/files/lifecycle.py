@@ -1,7 +1,5 @@
 """``/v1/lifecycle``: the rules that delete a directory's files and noncurrent versions by age."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

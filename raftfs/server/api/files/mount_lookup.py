@@ -1,10 +1,6 @@
 """The response to a mount's HEAD on the fast path (see ``protocol.headers.LOOKUP``). Without its additional headers,
 the mount needs more requests whenever its watch is behind the store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, problem_response
 from raftfs.common.protocol.headers import ANCESTORS_REVISION, NAMES_REVISION, PARENT_INODE
@@ -12,11 +8,9 @@ from raftfs.errors import NotFound
 from raftfs.server.api.files.reading import add_freshness_headers, head_response
 from raftfs.server.state.reads.entries import read_names_revision, stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
-
-if TYPE_CHECKING:
-    from raftfs.server.service.options import ReadInfo
-    from raftfs.server.state import Reader
-    from raftfs.server.state.commands import Stat
+lazy from raftfs.server.service.options import ReadInfo
+lazy from raftfs.server.state import Reader
+lazy from raftfs.server.state.commands import Stat
 
 
 def mount_lookup_response(reader: Reader, stat: Stat | None, info: ReadInfo, request: Request) -> Response:

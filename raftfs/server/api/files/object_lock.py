@@ -1,7 +1,5 @@
 """Routes for object lock: the configuration of directories, and the retention and legal hold of versions."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftfs import errors

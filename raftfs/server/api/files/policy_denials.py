@@ -1,7 +1,5 @@
 """Finds the public shares that contradict a bucket policy's ``Deny``, which nothing would enforce against them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.common import paths

@@ -1,7 +1,5 @@
 """``/v1/quotas``: the usage and limits of directories, in files and bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Read routes: file content and attributes, directory listings, incomplete uploads and exports."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
 from contextlib import aclosing, suppress
@@ -663,9 +661,7 @@ def _content_response(
     return Response(_stream_range(opened, start, stop, zero_copy), status=status, headers=headers)
 
 
-async def _stream_range(
-    opened: OpenFile, start: int, stop: int, zero_copy: bool
-) -> AsyncGenerator[bytes | LocalPart, None]:
+async def _stream_range(opened: OpenFile, start: int, stop: int, zero_copy: bool) -> AsyncGenerator[bytes | LocalPart]:
     """Yield bytes [start, stop) of a file; raise Unavailable if it delivers another number of bytes. With ``zero_copy``
     (never under TLS), a piece may be a range of a local file, which a thread sends directly to the socket."""
     left = stop - start

@@ -3,9 +3,7 @@
 This is not a parameter of ``/v1/files`` because the content type, ETag and errors differ, and ranges are unsupported.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.http import Request, Response
@@ -16,9 +14,7 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
 from raftfs.server.service.files.thumbnails import ThumbnailService
-
-if TYPE_CHECKING:
-    from raftfs.server.service.service import Service
+lazy from raftfs.server.service.service import Service
 
 _WEBP_TYPE: Final = "image/webp"
 _ETAG: Final = Parameter("ETag", "Changes whenever the content of the image changes.", required=True)

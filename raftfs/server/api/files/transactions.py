@@ -1,7 +1,5 @@
 """Routes for writes that a JSON body describes: rename, copy, the public flag, undelete, compose and transactions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """``/v1/changes`` lists the changes of one author, and ``/v1/undo`` reverses them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ The destination is the ``path`` query parameter, or else ``path`` or ``filename`
 ``filetype`` is the content type, and all other pairs become the file's metadata.
 """
 
-from __future__ import annotations
-
 import re
 from io import BytesIO
 from typing import Final

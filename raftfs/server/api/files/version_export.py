@@ -1,7 +1,5 @@
 """The route that exports the histories of files, for backups, standby clusters and imports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs import errors, limits

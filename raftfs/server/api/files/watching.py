@@ -1,7 +1,5 @@
 """``/v1/watch`` streams changes as server-sent events. ``/v1/bookmark`` returns the current position in history."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, aclosing
 from typing import Any, Final
@@ -114,7 +112,7 @@ def _parse_timeline_id(request: Request) -> str | None:
     return timeline
 
 
-async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes]:
     """Yield the server-sent events. Closing the generator closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
         timeline = reader.run_query(read_timeline_id_at, watch.revision)

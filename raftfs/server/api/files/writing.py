@@ -3,8 +3,6 @@
 A handler that receives file data validates what it can without the body, then returns a ``PreparedWrite``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -5,8 +5,6 @@ with its size and CRC up front, or, if the CRC is not yet known, written as a se
 stream consists of uncompressed blocks, so it costs almost no CPU time.
 """
 
-from __future__ import annotations
-
 import stat
 import struct
 import time

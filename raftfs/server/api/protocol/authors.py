@@ -1,7 +1,5 @@
 """Adds authors to responses, for callers who may see them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 from urllib.parse import quote

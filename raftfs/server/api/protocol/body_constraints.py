@@ -3,8 +3,6 @@
 Validators, handlers and the state machine enforce them, with better messages. A test compares this module with those.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 from pydantic import BaseModel

@@ -1,8 +1,6 @@
 """Rejects headers that give a request's body another meaning than the route's. Ignoring them would store the wrong
 bytes, and report success."""
 
-from __future__ import annotations
-
 from raftfs.common.http import header_names
 from raftfs.common.http.proxies import Headers
 from raftfs.errors import InvalidRequest

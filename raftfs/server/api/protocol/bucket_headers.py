@@ -1,7 +1,5 @@
 """The headers of a write's response that spare the S3 gateway further requests."""
 
-from __future__ import annotations
-
 from raftfs.common.protocol.headers import BUCKET_STAMP, VERSION_ID
 from raftfs.server.service.bucket_cache import BucketCache
 

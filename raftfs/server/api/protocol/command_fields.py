@@ -1,18 +1,12 @@
 """Turns the body of a request into a command, so that a route does not have to pass on each field."""
 
-from __future__ import annotations
-
-from typing import TypeVar
-
 from pydantic import BaseModel
 
 from raftfs.common.redaction import RedactedDict
 from raftfs.server.state.command_properties import BaseCommand
 
-C = TypeVar("C", bound=BaseCommand)
 
-
-def command_from(kind: type[C], body: BaseModel, /, **converted: object) -> C:
+def command_from[C: BaseCommand](kind: type[C], body: BaseModel, /, **converted: object) -> C:
     """Return a command with the ``converted`` fields, such as normalized paths. Every other field has the value of the
     body's field of the same name, or its default if that is missing or null."""
     fields = RedactedDict()

@@ -4,8 +4,6 @@ Read conditions are evaluated here. Write conditions become arguments of the com
 check them atomically with the write. A condition that it cannot check is rejected, never ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts the attributes of files and directories to and from HTTP headers and JSON."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """Declares write routes whose body is JSON or empty, and validates and parses their bodies."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import wraps
 from typing import Any, TypeAlias
@@ -11,7 +9,7 @@ from pydantic import BaseModel
 from raftfs.common.http import Request, Response
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.limits import JSON_BODY_BYTES_MAX
-from raftfs.models.validation import Model, parse_json_body
+from raftfs.models.validation import parse_json_body
 from raftfs.server.api.protocol.operations import Parameter, json_media_types, operation
 from raftfs.server.api.protocol.options import parse_write_options
 from raftfs.server.api.protocol.parameters import FORWARD, IDEMPOTENCY_KEY
@@ -71,6 +69,8 @@ def check_json_headers(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -
         )
 
 
-async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:
+async def read_json[Model: BaseModel](
+    request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX
+) -> Model:
     """Read and parse the body. Raises TooLarge, and InvalidRequest naming the invalid field."""
     return parse_json_body(model, await request.body.read_all(bytes_max))

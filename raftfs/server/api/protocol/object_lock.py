@@ -1,7 +1,5 @@
 """Converts the object lock of a version to and from query parameters, headers and JSON."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftfs import limits, models

@@ -9,12 +9,10 @@ These are added automatically: HEAD for each GET, ``Raftfs-Timeout``, the errors
 and the redirect for ``forward=never``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from inspect import iscoroutinefunction
 from types import MethodType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 from pydantic import BaseModel
@@ -24,11 +22,8 @@ from raftfs.common.http.header_names import WRITE_METHODS
 from raftfs.common.http.request import Schema
 from raftfs.common.protocol.routes import ROUTES, RequiredAccess
 from raftfs.errors import RaftfsError
+lazy from raftfs.server.service.service import Service
 
-if TYPE_CHECKING:
-    from raftfs.server.service.service import Service
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 BodyFormat: TypeAlias = type[BaseModel] | str
 """A pydantic model, for JSON, or a media type, for opaque bytes."""
 
@@ -89,7 +84,7 @@ _operations_by_route: Final[dict[tuple[str, str], ApiOperation]] = {}
 _ROUTE_NAME_BY_PATH: Final = {route.path: name for name, route in ROUTES.items()}
 
 
-def operation(
+def operation[Function: Callable[..., Any]](
     target: str,
     summary: str,
     *,
@@ -99,7 +94,7 @@ def operation(
     body: BodyFormat | tuple[BodyFormat, ...] = (),
     responses: Mapping[int, ResponseSpec],
     raises: tuple[type[RaftfsError], ...] = (),
-) -> Callable[[_Function], _Function]:
+) -> Callable[[Function], Function]:
     """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
     one sentence, and ``text`` adds detail. ``raises``: the errors specific to this operation."""
     method, path = target.split(" ")
@@ -108,7 +103,7 @@ def operation(
         raise ValueError(f"raftfs.common.protocol.routes.ROUTES has no {target}")
     contents = body if isinstance(body, tuple) else (body,)
 
-    def register(handler: _Function) -> _Function:
+    def register(handler: Function) -> Function:
         _operations_by_route[route, method] = ApiOperation(
             handler, route, method, path, summary, text, query, headers, contents, responses, raises
         )

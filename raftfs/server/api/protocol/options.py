@@ -1,7 +1,5 @@
 """Parses query parameters and headers into read and write options. Invalid values raise InvalidRequest."""
 
-from __future__ import annotations
-
 from raftfs.common.http import Request, header_names
 from raftfs.common.http.request import QueryParameters, decode_path, is_digits
 from raftfs.common.paths import normalize

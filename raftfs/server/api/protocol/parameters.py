@@ -1,7 +1,5 @@
 """Declarations of the parameters and headers that several routes share."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftfs import limits

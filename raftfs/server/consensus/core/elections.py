@@ -10,8 +10,6 @@ notice the loss at different times, so a member that still hears from the leader
 soon as it loses the leader itself. The first follower then does not have to ask twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

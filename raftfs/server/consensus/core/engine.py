@@ -4,8 +4,6 @@ PySyncObj counts votes, matches logs, counts replicas and computes the commit in
 commands as opaque. Its messages to and from other members pass through ``raft``, which corrects them.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterator

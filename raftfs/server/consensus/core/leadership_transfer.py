@@ -5,8 +5,6 @@ log is committed, and tells the successor to start an election (Raft dissertatio
 go to the new leader. If the successor is too slow, the leader resumes proposals for a while, then tries another voter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftfs.server.consensus.raft_state import RaftContext

@@ -1,7 +1,5 @@
 """Holds a member's outgoing messages while its hard state is not durable (rule 1). Sans-IO."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftfs.server.consensus.log.hard_state import HardStateWrites

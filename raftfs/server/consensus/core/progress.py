@@ -1,7 +1,5 @@
 """The leader's view of one follower or learner: the entries sent to it in this term, and those still in flight."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Literal
 

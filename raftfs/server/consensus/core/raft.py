@@ -13,8 +13,6 @@ checks and corrects every message to and from it. The rules enforced here, numbe
 9. entries that no leader can have written are rejected: ``entries.check_entries``
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from random import Random

@@ -8,8 +8,6 @@ Rounds and requests overlap if they are slow, so a read waits for little more th
 the earlier ones, because it answers a message that was sent after they had started.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Encoding of log entries. The first byte gives the type: a command batch, a configuration, or a term's no-op."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ A change takes effect in memory at once, and a thread writes it. Until then the 
 no entry. To the other members and to the log, a crash in between thus looks like a crash before the change.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple

@@ -13,8 +13,6 @@ Memory holds a 4-byte offset per entry and a cache of the newest entries (the ta
 Offsets and tail share one limit, at least a quarter of which is reserved for the tail.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from array import array

@@ -5,8 +5,6 @@ follower that truncates the entry reverts to the previous one. At most one voter
 new majorities then always overlap, so no joint consensus is needed. Learners receive the log but do not vote or count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

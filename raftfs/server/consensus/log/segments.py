@@ -14,8 +14,6 @@ A crash never makes a block unreadable, and such a block may hold acknowledged e
 It is harmless only after the zeros that end the log.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

@@ -10,8 +10,6 @@ unreadable slot thus never restores an older vote:
 The member does not start if both slots are bad, or if the file is missing or empty although a log exists.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from pathlib import Path

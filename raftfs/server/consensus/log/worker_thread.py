@@ -1,15 +1,11 @@
 """A worker thread that runs functions sequentially on behalf of an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
-from typing import Any, TypeAlias, TypeVar
-
-T = TypeVar("T")
+from typing import Any, TypeAlias
 
 _Call: TypeAlias = "tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]"
 
@@ -29,7 +25,7 @@ class WorkerThread:
         """Whether all calls have returned, even those whose callers were cancelled. Stays so until the next call."""
         return self._calls_finished == self._calls_queued
 
-    def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
+    def call[T](self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Run ``function`` in the thread after all earlier calls. It completes even if the caller is cancelled."""
         if self._thread.ident is None:
             self._thread.start()

@@ -1,7 +1,5 @@
 """Tracks how long this member's disk takes to make entries durable. Sans-IO."""
 
-from __future__ import annotations
-
 from collections import deque
 from statistics import median
 from typing import Final

@@ -4,8 +4,6 @@ The file is overwritten in place without fsync, so it does not slow down writes.
 lower bounds: if a power failure leaves the file outdated or torn, the other members supply them again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -5,8 +5,6 @@ copy of its data directory (see docs/design/membership.md). Positions are option
 ``rejoin.json``, so older releases ignore them and a rejoining node can be downgraded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 

@@ -15,8 +15,6 @@ has heard from every voter, it therefore participates with a *vote floor*: it su
 least as new as the newest log of all voters.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final, Literal

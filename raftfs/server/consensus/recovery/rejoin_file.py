@@ -3,8 +3,6 @@
 It is written before the first corrupt file is moved away, and deleted when the member has all of its data again.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -1,8 +1,6 @@
 """Rollback detection: the leader distributes the log position that each member has acknowledged, and each member
 compares its log with the position that others report for it. See docs/design/membership.md. Sans-IO."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftfs.server.consensus.log.journal import Journal

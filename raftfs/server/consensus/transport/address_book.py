@@ -4,8 +4,6 @@ Either can be outdated: the membership until ``cluster move``, and the other mem
 file settles the question, so handshakes carry its addresses. See docs/design/membership.md.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from pathlib import Path

@@ -5,8 +5,6 @@ responds at the member's address. Every member dials that address, so all choose
 a clone if the first still responds, and a restart otherwise. See docs/design/membership.md.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

@@ -1,7 +1,5 @@
 """Checks whether two members' releases are compatible, from the versions exchanged in the handshake. Sans-IO."""
 
-from __future__ import annotations
-
 import msgspec
 
 from raftfs.compatibility.version_numbers import (

@@ -4,8 +4,6 @@ All chunks for a member share one TCP connection. CUBIC, the default of most dis
 congestion, so 0.5% loss on a long path would limit the whole cluster to a few Mbit/s. BBR measures the path instead.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket

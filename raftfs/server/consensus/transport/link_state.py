@@ -1,7 +1,5 @@
 """The state of the network link to another member: transfer progress, and the cause of connection failures."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

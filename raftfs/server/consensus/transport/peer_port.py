@@ -6,8 +6,6 @@ connection starts with a handshake that names cluster, sender, receiver and chan
 name the sender. A non-member is rejected before anything else that it sends is decoded. Nothing is unpickled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

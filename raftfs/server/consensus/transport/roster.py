@@ -10,8 +10,6 @@ An empty node cannot know whether it had data before. It votes only if its log h
 *founder*: it has seen all members of its bootstrap configuration empty. See docs/design/membership.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -3,13 +3,11 @@
 A frame consists of a two-byte header length, a MessagePack header, and the raw payload: chunks are never re-encoded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import struct
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -24,7 +22,6 @@ from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 
 log = logging.getLogger(__name__)
 
-Header = TypeVar("Header")
 RequestHandler = Callable[[str, memoryview], Awaitable[bytes | memoryview]]
 """``handler(peer id, payload) -> payload``"""
 
@@ -160,7 +157,7 @@ def _enqueue_frame(
     return connection.enqueue([_HEADER_LENGTH.pack(len(packed)), packed, *payload], priority)
 
 
-def _decode_frame(raw: memoryview, header: type[Header]) -> tuple[Header, memoryview]:
+def _decode_frame[Header](raw: memoryview, header: type[Header]) -> tuple[Header, memoryview]:
     """Return the header and the payload. Raises ValueError or UNDECODABLE if the header is invalid."""
     if len(raw) < _HEADER_LENGTH.size:
         raise ValueError("no header")

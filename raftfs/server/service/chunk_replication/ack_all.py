@@ -4,8 +4,6 @@ A write pushes its own new chunks to all of their owners. It may also reference 
 offline (a copy, a composed file, upload parts sent without ``ack="all"``). Backfill delivers those chunks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Backfill: finds the chunks that this node should have but lacks, and fetches them newest first at a bounded rate."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable, Sequence, Set

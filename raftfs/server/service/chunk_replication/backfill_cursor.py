@@ -5,8 +5,6 @@ only for the slots whose directories no other program has changed (``DirectoryWa
 the newest, because a node itself takes away only chunks that are unreferenced, unassigned or in the quarantine.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from pathlib import Path

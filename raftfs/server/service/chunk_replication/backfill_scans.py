@@ -1,7 +1,5 @@
 """The bounded steps in which backfill looks for missing chunks. They block, and run in a database reader's thread."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Sequence
 from typing import NamedTuple
 

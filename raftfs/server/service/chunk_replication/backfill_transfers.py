@@ -1,7 +1,5 @@
 """The transfers of backfill: small chunks in batches, which share a request and their fsyncs, and others one by one."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """Tracking of local chunk replicas that were found corrupt or missing, until they are repaired."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

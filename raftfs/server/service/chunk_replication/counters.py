@@ -1,7 +1,5 @@
 """Chunk replication counters for the metrics."""
 
-from __future__ import annotations
-
 import msgspec
 
 

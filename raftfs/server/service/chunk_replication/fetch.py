@@ -1,7 +1,5 @@
 """Fetching a chunk, or a byte range of it, from the first peer that has it."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Callable, Collection, Sequence

@@ -7,8 +7,6 @@ placement table the leader closes groups explicitly (``chunk.end``): their other
 The small chunks of concurrent writers are batched too, but only while the disk is busy, so a single writer never waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

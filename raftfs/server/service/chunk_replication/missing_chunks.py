@@ -4,8 +4,6 @@ The state numbers chunks in the order of their first reference (``seq``). The ne
 one. Of the others, a ``Backlog`` has only their totals and the ranges of numbers in which to find them again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, Self
 

@@ -1,7 +1,5 @@
 """Handlers for the peers' requests to read and store chunks."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from typing import Final
@@ -57,7 +55,7 @@ class ChunkRequestHandlers:
             raise InvalidRequest(f"invalid request: expected a digest, got {len(payload)} bytes")
         try:
             return await self._workers.run(self._store.get, bytes(payload))
-        except (ChunkMissing, ChunkCorrupt):
+        except ChunkMissing, ChunkCorrupt:
             return b""
 
     async def _on_get_chunk_batch(self, peer: str, payload: memoryview) -> bytes:
@@ -80,7 +78,7 @@ class ChunkRequestHandlers:
 
         try:
             return await self._workers.run(read)
-        except (ChunkMissing, ChunkCorrupt):
+        except ChunkMissing, ChunkCorrupt:
             return b""
 
     async def _on_presence_query(self, peer: str, payload: memoryview) -> bytes:

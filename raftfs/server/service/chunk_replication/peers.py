@@ -5,8 +5,6 @@ whether the sender must wait. The answers affect only speed: ``write_quorum`` al
 and uses skipped members if it needs them. ``docs/design/relaying.md`` explains the rules.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import logging

@@ -4,8 +4,6 @@ A slow link is not a dead member: waits time out only when no bytes move, and up
 the members receive them. ``peers`` decides whether a request must wait; this module does the waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager

@@ -1,8 +1,6 @@
 """Repair of chunks that reached their write quorum but not the replication factor, because a member was slow or failed.
 The node that pushed such a chunk adds replicas on other members."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from itertools import islice, takewhile

@@ -6,8 +6,6 @@ silent, the chunk goes to a *substitute*: another voter that is not draining, an
 choice. Any ``copies_min`` members then form a quorum, and ``copies`` replicas are the target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Literal, TypeAlias
 

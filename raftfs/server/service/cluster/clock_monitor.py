@@ -1,8 +1,6 @@
 """Clock checks. A leader with a wrong clock transfers the leadership. If wrong clocks have moved the time stored in the
 state into the future, the leader sets it back."""
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """How to free space on a disk, given what uses it. No step is advised that would destroy data and free nothing."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple

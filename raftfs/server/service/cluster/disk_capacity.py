@@ -13,8 +13,6 @@ A member whose separate chunk disk is full counts as full only for chunks.
 A witness rejects chunks before its disk is full. That affects writes only while it has to stand in for a data node.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import Counter

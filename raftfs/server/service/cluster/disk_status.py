@@ -1,7 +1,5 @@
 """What a member with a separate chunk disk reports about each of its two disks."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -4,8 +4,6 @@ A byte with several holders counts for the one that comes first in ``_USE_OF_HOL
 space that no earlier one needs: deleting a snapshot, for example, releases exactly the bytes of "snapshots".
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter
@@ -126,7 +124,7 @@ class DiskUsageMeter:
             timeout_s = wait_s + 2 * limits.STATUS_S_MAX
             response = await self._context.transport.request(peer, "usage", str(wait_s).encode(), timeout_s=timeout_s)
             return MemberUsage.model_validate_json(bytes(response))
-        except (RaftfsError, ValidationError):
+        except RaftfsError, ValidationError:
             return MemberUsage(id=peer, unknown="it did not report it; releases before 0.4.0 cannot")
 
     async def _on_usage_request(self, peer: str, payload: memoryview) -> bytes:

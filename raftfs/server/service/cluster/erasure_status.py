@@ -1,7 +1,5 @@
 """This node's view of each member's progress in erasing forgotten versions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

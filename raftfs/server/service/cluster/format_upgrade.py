@@ -1,7 +1,5 @@
 """The cluster's data format, which is chosen at formation and upgraded once every member runs a newer release."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

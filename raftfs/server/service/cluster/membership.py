@@ -11,14 +11,12 @@ The members' status reports only explain a delay. The decision is made for each 
 after ``removal_scrub`` has verified the remaining replicas.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -38,8 +36,6 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Placement
 
 log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class _ConcurrentMembershipChange(Exception):
@@ -368,7 +364,7 @@ class MembershipManager:
             return "running"
         return "lost" if self._transport.has_lost_data_directory(name) else "stopped"
 
-    async def _retry_on_concurrent_change(self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
+    async def _retry_on_concurrent_change[T](self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
         """Call ``work`` with its deadline in event loop time, and retry if another membership change came first."""
         deadline_s = _now_s() + self._proposer.timeout_s(timeout_s)
         while True:

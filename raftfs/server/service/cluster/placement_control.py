@@ -1,7 +1,5 @@
 """Capacity reports, and changes of the placement table, which assigns chunks to members."""
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set

@@ -5,8 +5,6 @@ chunks. The chunk files that ``last_replica_check`` finds afterwards were thus v
 take hours, so it is independent of requests: it continues between them, and after a member's restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final

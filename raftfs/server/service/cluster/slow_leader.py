@@ -5,8 +5,6 @@ if a majority without the leader is faster, by more than its distance costs, and
 leading. An operator who names a leader accepts its disk as it is then.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import resource

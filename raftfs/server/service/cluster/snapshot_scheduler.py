@@ -1,7 +1,5 @@
 """Proposes scheduled snapshots. The state machine decides whether one is due, so two leaders create only one."""
 
-from __future__ import annotations
-
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import CreateScheduledSnapshot

@@ -1,7 +1,5 @@
 """The cluster's status as seen from one node: the leader, the members and their progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence

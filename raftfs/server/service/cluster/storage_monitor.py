@@ -4,8 +4,6 @@ A large write fails before it creates a log entry, so Raft's own check of the di
 first pass a probe: if all disks are equally slow or broken, an election would only add to the trouble.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -5,8 +5,6 @@ that it accepts, and stays if nobody qualifies. A leader that must hand over lea
 back to any voter that has the log. Neither waits for a status: both use the last poll.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from contextlib import suppress
 from enum import IntEnum, auto

@@ -1,8 +1,6 @@
 """The witness's background tasks: it reserves disk space for the log, measures the write rate, and transfers the
 leadership to a data node, since a leader receives and serves most file data."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import deque

@@ -5,8 +5,6 @@ disk on which any write or probe finishes is slow, not stalled. Time is counted 
 stopped or starved of CPU time does not blame its disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs import limits

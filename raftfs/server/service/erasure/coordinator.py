@@ -5,12 +5,10 @@ The log must always retain one entry, so on an idle cluster the leader appends a
 members delete the segments that contain the erased data.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -33,7 +31,6 @@ from raftfs.server.state.erasure.remnants import PartiallyUsedChunk, QueuedVersi
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _COMPACTION_PASSES_MAX: Final = 4
 
 
@@ -79,7 +76,7 @@ class ErasureCoordinator:
             self._idle_index = index
         return batch
 
-    async def _query_state(self, query: Callable[..., T], *arguments: Any) -> T:
+    async def _query_state[T](self, query: Callable[..., T], *arguments: Any) -> T:
         return await self._housekeeping.call(lambda reader: reader.run_query(query, *arguments))
 
     async def _propose_throttled(self, command: Command) -> Result:
@@ -153,7 +150,7 @@ class ErasureCoordinator:
                     await self._replace_partial_chunk(piece)
                 except UploadNotFound:  # the replacement has expired, so the old chunk is still in use
                     raise
-                except (NotFound, Pruned):  # deleted in the meantime
+                except NotFound, Pruned:  # deleted in the meantime
                     pass
         if is_clean:
             self._clean_chunk_cuts = cuts

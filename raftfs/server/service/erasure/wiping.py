@@ -5,8 +5,6 @@ It wipes everything that was deleted before the seal, without knowing the versio
 of batches, including those sealed while the member was down, and an interrupted pass simply starts over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

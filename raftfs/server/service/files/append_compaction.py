@@ -1,8 +1,6 @@
 """Append compaction: small appends are stored in the database until a file has enough of them; then the leader moves
 them into a chunk. Readers see no difference, and an append never waits for it."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 

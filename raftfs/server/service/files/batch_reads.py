@@ -4,8 +4,6 @@ It is only a shortcut: a range that is not intact on this node, or has any other
 then fetches or repairs it, or reports the error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple

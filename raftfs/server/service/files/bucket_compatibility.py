@@ -4,8 +4,6 @@ A cluster with an older format needs such a write in place of ``ConfigureBucket`
 so the writes of older S3 gateways are translated in the other direction.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

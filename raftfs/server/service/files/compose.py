@@ -3,8 +3,6 @@
 Small overwrites become patches (one command, no chunk). Any other file is assembled in an upload (``copy_ranges``).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -221,7 +219,7 @@ class FileComposer:
                     result = await self._proposer.propose(
                         command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
                     )
-            except (Conflict, Pruned):  # a source changed in the meantime
+            except Conflict, Pruned:  # a source changed in the meantime
                 if tries == limits.COMPOSE_TRIES_MAX:
                     raise
             else:

@@ -1,7 +1,5 @@
 """Looks up the entries of writes whose target ends with a slash; see ``raftfs.models.directory_targets``."""
 
-from __future__ import annotations
-
 import sqlite3
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Limits the memory of a node's ZIP downloads, each of which holds a record of every entry until it ends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

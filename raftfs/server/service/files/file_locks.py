@@ -5,8 +5,6 @@ tracks these *recalls* in memory, and delegates poll for them. A recall is only 
 lock in any case, and a waiting request repeats its recall, also to a new leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

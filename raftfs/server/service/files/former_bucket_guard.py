@@ -4,8 +4,6 @@ The state machine takes them for versions of the present bucket (see ``queries.f
 by their IDs, and make the newest one current when the last of the bucket's own is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import suppress
@@ -48,7 +46,7 @@ async def confine_to_present_bucket(
         version_ids, boundary = await thread.call_repeatable(
             lambda reader: reader.run_query(_find_confinement, command)
         )
-    except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
+    except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
         return command
     if boundary is not None:
         insertion = Transaction([], [boundary], version_ids=[f"{BOUNDARY_ID_PREFIX}{boundary.position}"])
@@ -88,7 +86,7 @@ def _is_of_former_bucket(db: sqlite3.Connection, source: CopySource) -> bool:
     try:
         former = FormerBucketEntries(db, source.path, load_versioning(db, source.path))
         found = find_versions(db, meta.revision, source.path, [source.version_id], meta.rules)
-    except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
+    except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
         return False
     return any(one.entry in former for one in found.values())
 

@@ -1,7 +1,5 @@
 """Turns a request to delete S3 keys into one ``DeleteKeys`` command. Each key is authorized by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple

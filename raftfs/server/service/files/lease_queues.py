@@ -5,8 +5,6 @@ lost or wrong cannot cause two holders, and a waiter that dies acquires nothing.
 cluster time of its arrival, and presents it in every request, so a new leader restores the order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import bisect
 from collections import Counter

@@ -1,7 +1,5 @@
 """The node's response to a gateway that is about to read the node's files (docs/design/local-reads.md)."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes the read of a missing file; see ``raftfs.common.protocol.misses``."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftfs.common.buckets import MalformedSetting
@@ -20,7 +18,7 @@ def describe_missing_file(reader: Reader, bucket: BucketState, path: str) -> Mis
     find = partial(reader.run_query, find_current_marker, reader.newest_revision(), path)
     try:
         marker = reader.run_query(run_within_budget, LOOP_HISTORY_STEPS_MAX, find)
-    except (OverBudget, MalformedSetting):  # most callers do not need the marker, and a gateway reads the history
+    except OverBudget, MalformedSetting:  # most callers do not need the marker, and a gateway reads the history
         return Miss(bucket.stamp)
     if marker is None:
         return Miss(bucket.stamp, marker_id="")

@@ -1,12 +1,10 @@
 """Operations on files and directories: stat, open, list, export and remove. Writing data is in ``uploads``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -71,8 +69,6 @@ from raftfs.server.state.reads.history import find_version_by_id
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
-T = TypeVar("T")
-Found = TypeVar("Found", Stat, FileVersion)
 _DIGESTS_CACHED: Final = 16_384
 _LONG_QUERIES_MAX: Final = 256
 _READ_ATTEMPTS_MIN: Final = 3  # failed reads, about a second apart, before an export lists bytes as unreadable
@@ -152,7 +148,7 @@ class Files:
         revision = StoreRevision(info.version.at)
         try:
             version = await when_cached(self._reader.run_query, open_version, stat.path, revision)
-        except (Pruned, IsADirectory, NotADirectory):
+        except Pruned, IsADirectory, NotADirectory:
             version = None
         if version is None or version.stat.contents_revision != stat.contents_revision:  # deleted since the lookup
             raise self._missing_version_error(stat.path, version_id, None)
@@ -244,7 +240,7 @@ class Files:
         else:
             self.holds.renew(claim, LIST_HOLD_S)
 
-    async def _look_up(
+    async def _look_up[Found: (Stat, FileVersion)](
         self,
         path: str,
         read: ReadOptions,
@@ -264,7 +260,7 @@ class Files:
         except TimeoutError:
             raise DeadlineExceeded(f"looking up {path} timed out, because this node's disk is busy") from None
 
-    def _look_up_now(
+    def _look_up_now[Found: (Stat, FileVersion)](
         self,
         path: str,
         read: ReadOptions,
@@ -297,7 +293,7 @@ class Files:
             info = self.with_object_lock(info, stat)
         return found, info
 
-    async def query(
+    async def query[T](
         self,
         path: str | None,
         read: ReadOptions,

@@ -4,8 +4,6 @@ Compaction rewrites every patched chunk, so it pays to accumulate patches first.
 regardless of placement, and every download has to read them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """The read path: enforces the requested consistency, and streams the bytes of an open file version."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
@@ -149,7 +147,7 @@ class OpenFile:
     def __repr__(self) -> str:
         return f"<OpenFile {self.stat.path} of revision {self.stat.revision}>"
 
-    def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+    def read(self, start: int, stop: int) -> AsyncGenerator[bytes]:
         """Stream the verified bytes [start, stop), at most one chunk at a time. Use ``aclosing`` to stop early.
 
         Raises RangeNotSatisfiable unless 0 <= start <= stop <= size. Any iteration step can raise ChunkUnavailable (no
@@ -164,7 +162,7 @@ class OpenFile:
 
     async def read_for_client(
         self, start: int, stop: int, *, zero_copy: bool = False
-    ) -> AsyncGenerator[bytes | LocalPart, None]:
+    ) -> AsyncGenerator[bytes | LocalPart]:
         """Like ``read``, at any pace. With ``zero_copy``, it may yield ``LocalPart`` objects, which the caller must
         ``send`` before it requests the next piece. Requires 0 <= start <= stop <= size."""
         if (data := self.read_inline(start, stop)) is not None:
@@ -188,7 +186,7 @@ class OpenFile:
         parts = find_piece_ranges(self._reader, self._version, start, stop)
         return partial(read_local_pieces, self._replicas.store, parts)
 
-    async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+    async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes]:
         if (data := self.read_inline(start, stop)) is not None:
             if data:
                 yield data

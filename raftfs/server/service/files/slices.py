@@ -1,7 +1,5 @@
 """Slices: references to byte ranges of stored files, and the checks that each selects the intended version."""
 
-from __future__ import annotations
-
 import msgspec
 
 from raftfs.common.revisions import FileRevision, StoreRevision

@@ -1,7 +1,5 @@
 """Keeps the bytes that a download has loaded from the state on disk, so that they need no memory while it waits."""
 
-from __future__ import annotations
-
 import struct
 from array import array
 from bisect import bisect_left, bisect_right

@@ -4,8 +4,6 @@ Each image is decoded in a separate process (``thumbnail_worker``), so that no s
 process starts quickly, so it is not reused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.subprocess import PIPE, Process
 from collections import OrderedDict

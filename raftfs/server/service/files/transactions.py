@@ -4,8 +4,6 @@ If a transaction is too large for one command, each of its small files becomes a
 cannot reference an arbitrary part of a chunk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Restores a directory that was deleted entry by entry, together with those entries, in one command."""
 
-from __future__ import annotations
-
 import shlex
 import sqlite3
 from typing import Final

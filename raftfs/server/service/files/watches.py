@@ -4,8 +4,6 @@ A watch's only state is a revision; its next events are read from the local stat
 uses no memory and delays no other client, and a client that loses its node can resume on another.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -152,7 +150,7 @@ class Watch:
     def __repr__(self) -> str:
         return f"<Watch of {', '.join(self._roots)} at revision {self.revision}>"
 
-    async def events(self) -> AsyncGenerator[Sequence[Event], None]:
+    async def events(self) -> AsyncGenerator[Sequence[Event]]:
         """Yield batches of events, and an empty batch after WATCH_HEARTBEAT_S without any. End when the client must
         switch nodes: this node has lost the leader, or the client was so slow that its next events were pruned. Raise
         Unauthorized once the caller's token is no longer valid."""

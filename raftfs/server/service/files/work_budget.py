@@ -4,15 +4,12 @@ The unit is a step of SQLite's virtual machine, so rows count even if a query on
 takes about 15 steps.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from functools import partial
 from itertools import repeat
-from typing import Final, TypeVar
+from typing import Final
 
-T = TypeVar("T")
 _STEPS_PER_CHECK: Final = 50
 
 
@@ -20,7 +17,7 @@ class OverBudget(Exception):
     """A read was interrupted, because it needs more work than it was allowed. Its transaction is still usable."""
 
 
-def run_within_budget(db: sqlite3.Connection, steps_max: int, read: Callable[[], T]) -> T:
+def run_within_budget[T](db: sqlite3.Connection, steps_max: int, read: Callable[[], T]) -> T:
     """Return the result of ``read``, which queries ``db`` in a transaction that is already open. Raises OverBudget."""
     verdicts = repeat(False, steps_max // _STEPS_PER_CHECK)
     db.set_progress_handler(partial(next, verdicts, True), _STEPS_PER_CHECK)

@@ -1,7 +1,5 @@
 """Periodic deletion of unreferenced chunks, expired uploads and old history."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """Remembers the members' free space and the cluster's writes, as evidence for ``shortage_policy``."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Mapping
 from itertools import takewhile

@@ -3,8 +3,6 @@
 Single disks, chunk disks and metadata disks are judged separately, each by the bytes that such a disk stores.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ The leader does this just before it deletes history, so a read that ends earlier
 the node that has its hold, so while there are any, the leader records each change within a few seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the readers on this node that delay pruning or erasure, so that the status can name them without a query."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping
 

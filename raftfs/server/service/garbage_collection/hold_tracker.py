@@ -6,8 +6,6 @@ Must never happen: a hold ends before its owner has had HOLD_GRACE_S to renew it
 election. The tracker exists only in the leader's memory, so a new leader assumes that anybody may be an owner.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Set

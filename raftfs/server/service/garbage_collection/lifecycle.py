@@ -1,8 +1,6 @@
 """Runs the passes of lifecycle rules on the leader. The schedule is in the replicated state, so a new leader only
 repeats the passes that were in progress."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter, deque
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ a majority without this member is ahead of it and the leader has a verified snap
 retained. After a crash, the missing packs are repaired like any other corruption.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

@@ -5,8 +5,6 @@ Its own state never shows that files were deleted, so it queries the leader for 
 queue tells it where the garbage is, so each round compares a bounded number of slots with the leader's state.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Set
 

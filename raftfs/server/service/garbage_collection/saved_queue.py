@@ -4,8 +4,6 @@ The file is valid only for the state and the chunk directories with which it was
 loaded. After a crash, a state snapshot, a repair or a run of an older release, all slots are therefore compared.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ Pruning cannot be undone, and a rejected write can be repeated, so only two thin
 lasted, and a history whose own steady growth is about to fill a disk. Nothing here reads a clock or the database.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Local space reclamation: repacks, shrinks the database and truncates the log, without a leader or a log entry."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Eviction of local replicas that the placement table assigns to other members, under ``eviction_rule``."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence

@@ -16,8 +16,6 @@ whose request started last: every member that confirmed it still has its replica
 order of tables, so it holds even if a crash reverts a member's state to an older table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

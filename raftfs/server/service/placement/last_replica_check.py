@@ -5,8 +5,6 @@ lacks a single chunk reports itself incomplete. So the leader queries every chun
 so the check continues between requests. It asks only whether files exist, so ``removal_scrub`` must precede it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence, Set
 from contextlib import suppress

@@ -4,8 +4,6 @@ A plan depends only on the members' disk sizes and the current table. The log st
 planner needs no new data format.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence, Set
 from itertools import count, islice

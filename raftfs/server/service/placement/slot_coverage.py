@@ -1,8 +1,6 @@
 """Counts of each slot's complete replicas, from the placement table and the members' status reports. Without a table
 there are no slots, so none is under-replicated."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 The witness is a voter that owns no slot. It stores chunks only as a substitute; see docs/design/storage.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from typing import Protocol
 

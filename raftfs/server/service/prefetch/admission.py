@@ -1,7 +1,5 @@
 """Bounds the bulk commands in the log of a slow disk, so that other requests do not queue behind all of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

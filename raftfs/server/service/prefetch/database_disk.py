@@ -1,7 +1,5 @@
 """Finds out whether a bulk command would have to wait for the disk of this member's database."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A member's part in prefetching: it rehearses its own commands, and those that the leader announces."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -1,8 +1,6 @@
 """The scrub's steps over the chunks. They compare the chunk files with the state in both directions, in small batches,
 which no other periodic work does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -64,7 +62,7 @@ class ChunkScrubber:
             except ChunkMissing:
                 if not self._store.try_restore_quarantined(digest):
                     absent.append(digest)
-            except (ChunkCorrupt, FileNotFoundError):  # the store has quarantined a corrupt one
+            except ChunkCorrupt, FileNotFoundError:  # the store has quarantined a corrupt one
                 if not self._store.has(digest):
                     absent.append(digest)
         return size, absent

@@ -5,13 +5,10 @@ repair. Failed repairs are retried periodically, and the affected files are logg
 repaired in batches, and the packs are rescanned if more contents are corrupt than can be tracked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -33,7 +30,6 @@ from raftfs.server.state.storage.corrupt_contents import repair_corrupt_contents
 from raftfs.server.state.storage.packs import NO_PACK, CorruptContent
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 class _UnrepairedContent(msgspec.Struct):
@@ -84,7 +80,7 @@ class ContentRepair:
 
     # --- reads ---------------------------------------------------------------------------------------------------
 
-    async def read_with_repair(self, read: Callable[[], Awaitable[T]], what: str, lost: set[int] | None = None) -> T:
+    async def read_with_repair[T](self, read: Callable[[], Awaitable[T]], what: str, lost: set[int] | None = None) -> T:
         """Return the result of ``read``, repairing any corrupt contents that it hits. ``what`` names the data in error
         messages. Raise CorruptData if no member has an intact replica, unless ``lost`` is given: such contents are then
         added to ``lost``, and ``read`` must skip them. Raise ChunkUnavailable if a member may have a replica but none

@@ -5,8 +5,6 @@ fetches a state snapshot from the majority. If no majority agrees, all members c
 snapshot, because its state may be the wrong one. docs/design/integrity.md explains why this is safe.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Mapping

@@ -4,8 +4,6 @@ Such a member needs all entries after the snapshot's index. Without them it woul
 busy cluster it would never catch up. Followers retain the entries too, because any of them may become the leader.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ compaction and pruning only remove it from the database. So the members need not
 peer at another index may lack the content. The request carries state hashes, so that a diverged peer sends nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

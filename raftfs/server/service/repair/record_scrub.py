@@ -1,7 +1,5 @@
 """The scrub's step over the records that a node reads only when it starts: its identity, and its term and vote."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Final

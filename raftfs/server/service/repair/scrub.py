@@ -8,8 +8,6 @@ same repair starts as soon as a query meets a corrupt page. An unreadable block 
 has failed, the node repairs nothing and stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator
@@ -17,7 +15,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
 from pydantic import ValidationError
@@ -52,7 +50,6 @@ from raftfs.server.state import PAGE_BYTES, copy_size_upper_bound
 from raftfs.server.state.commands import UploadAbort
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 _START_PASS_REQUEST: Final = b"start"
 _APPEND_ENTRY_REQUEST: Final = b"entry"
@@ -414,7 +411,7 @@ class Scrub:
             self._check_schedule(step.end)
         await self._read(partial(self._chunks.report_unreferenced_files, slot))
 
-    async def _read(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def _read[T](self, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``read``, which verifies some data. Running out of file descriptors or memory is not
         corruption, so it is then retried. Raises CorruptData or DiskFailed."""
         if self._clock.monotonic() - self._last_saved_s >= self.save_s:
@@ -422,7 +419,7 @@ class Scrub:
         while True:
             try:
                 return await read()
-            except (FileNotFoundError, DiskFailed):
+            except FileNotFoundError, DiskFailed:
                 raise
             except (OSError, MemoryError) as error:
                 if isinstance(error, OSError) and error.errno in DISK_ERRNOS:  # from a call other than a read
@@ -508,7 +505,7 @@ class Scrub:
         try:
             response = await self._transport.request(peer, "scrub", payload, timeout_s=limits.STATUS_S_MAX)
             return ScrubReport.model_validate_json(bytes(response), strict=True)
-        except (RaftfsError, ValidationError):
+        except RaftfsError, ValidationError:
             return ScrubReport(id=peer, reachable=False)
 
     async def _on_scrub_request(self, peer: str, payload: memoryview) -> bytes:

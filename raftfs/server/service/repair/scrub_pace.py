@@ -6,8 +6,6 @@ disks. This needs no totals: chunks are read in digest order, and digests are un
 that order is the fraction of the files and bytes that has been read.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftfs import limits

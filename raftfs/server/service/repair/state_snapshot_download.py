@@ -6,8 +6,6 @@ checksums show which pieces have reached the disk. ``ready.json`` finally hands 
 ``state_snapshot_installation``.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -4,8 +4,6 @@ The term, the vote and the node's guarantees are preserved (docs/design/consensu
 pages of the snapshot: it comes with page checksums, so the node verifies the others when it reads them.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

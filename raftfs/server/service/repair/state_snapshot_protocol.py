@@ -7,8 +7,6 @@
 Release 0.2.0 ignores the fields that have defaults here, does not send them, and rejects ``snapshot.retain``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

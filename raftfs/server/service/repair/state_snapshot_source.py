@@ -1,7 +1,5 @@
 """Creates state snapshots for other members, and serves their pieces."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -6,15 +6,13 @@
 or a change of leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -28,7 +26,6 @@ from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDo
 from raftfs.server.service.repair.state_snapshot_protocol import ACCEPTS_NOT_READY, PieceRequest, StateSnapshotInfo
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 _PIECES_PER_STEP: Final = 16  # checked on disk in one call, which a stopping node has to wait for
 _decode_snapshot_info = msgspec.msgpack.Decoder(StateSnapshotInfo).decode
@@ -251,7 +248,7 @@ class StateSnapshotFetcher:
         # On a full disk the snapshot may use the reserve: it replaces the old state, and the node needs it.
         await self._run_to_completion(partial(self._space.retry_with_reserve, step))
 
-    async def _run_to_completion(self, step: Callable[[], T]) -> T:
+    async def _run_to_completion[T](self, step: Callable[[], T]) -> T:
         """Run ``step`` in a thread. Wait for it even if cancelled, or it could change the next download's files."""
         running = self._background.spawn(self._writers.run(step), "snapshot files")
         try:

@@ -4,8 +4,6 @@ A claim without a value is either *absent* or *unknown*. It is unknown if the pr
 or if ``userinfo`` failed. An unknown claim grants nothing, but is no evidence that the person has lost a permission.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """Converts the conditions of bindings between the API's form and that of the state."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.models.binding_conditions import BindingCondition, as_fields

@@ -1,7 +1,5 @@
 """A node's client for one identity provider. Every request has a timeout, a size limit and a rate limit."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib
@@ -11,7 +9,7 @@ import secrets
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 from urllib.parse import quote_plus
 
 import aiohttp
@@ -32,13 +30,10 @@ from raftfs.models.sign_in import AuthorizationCode, DeviceAuthorization
 from raftfs.server.service.sign_in.claims import Claims, fill_in
 from raftfs.server.service.sign_in.provider_files import KeySet, ProviderFiles, read_provider_files
 from raftfs.server.service.sign_in.verification import Jwt, import_keys, quoted
-
-if TYPE_CHECKING:
-    from raftfs.config import ProviderConfig
+lazy from raftfs.config import ProviderConfig
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _Url = Annotated[str, msgspec.Meta(pattern=r"^https?://[!-~]+\Z")]
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
@@ -262,7 +257,7 @@ class IdentityProvider:
                 raise self.unavailable(f"{metadata.jwks_uri} has no usable public key: let it sign with RS256 or ES256")
         return Discovered(files, metadata, keys, self._monotonic_s())
 
-    async def _post_as_client(self, url: str, form: dict[str, str], model: type[T]) -> T:
+    async def _post_as_client[T](self, url: str, form: dict[str, str], model: type[T]) -> T:
         discovered = await self.discover()
         method, *alternatives = self._client_auth_methods(discovered)
         response = await self._post_with(method, url, form, discovered.files)
@@ -336,7 +331,7 @@ class IdentityProvider:
         except (aiohttp.ClientError, OSError, ValueError, TooLarge, ConfigError) as error:
             raise self.unavailable(f"the request to {url} failed: {error}") from None
 
-    def _decode(self, response: _Response, model: type[T]) -> T:
+    def _decode[T](self, response: _Response, model: type[T]) -> T:
         if response.status != 200:
             raise self.unavailable(f"{response.url} responded with status {response.status}")
         try:

@@ -1,12 +1,10 @@
 """Reads the files that a provider's configuration names."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from joserfc.jwk import Key
@@ -16,11 +14,8 @@ from raftfs.common.net.tls import client_context
 from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
 from raftfs.server.service.sign_in.verification import import_keys
+lazy from raftfs.config import ProviderConfig
 
-if TYPE_CHECKING:
-    from raftfs.config import ProviderConfig
-
-T = TypeVar("T")
 _system_context: Final = cache(client_context)  # loading the system's CAs is slow
 
 
@@ -37,7 +32,7 @@ class ProviderFiles(NamedTuple):
 def read_provider_files(config: ProviderConfig) -> ProviderFiles:
     """Blocks. Raises ConfigError, which names the key of the unusable file."""
 
-    def read(key: str, parse: Callable[[Path], T]) -> T | None:
+    def read[T](key: str, parse: Callable[[Path], T]) -> T | None:
         path = getattr(config, key)
         try:
             return None if path is None else parse(path)

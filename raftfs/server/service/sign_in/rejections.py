@@ -4,8 +4,6 @@ Each node keeps its own in memory, so that a rejected sign-in adds nothing to th
 all members, because the leader may have changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Collection, Iterator
@@ -80,7 +78,7 @@ class RejectionLog:
         try:
             response = await self._context.transport.request(peer, _RPC, b"", timeout_s=limits.REJECTIONS_ASK_S)
             return RejectedSignInList.model_validate_json(bytes(response))
-        except (RaftfsError, ValidationError):
+        except RaftfsError, ValidationError:
             return None
 
     async def _on_request(self, peer: str, payload: memoryview) -> bytes:

@@ -1,13 +1,11 @@
 """Turns a proof of identity into a session. Nodes remember nothing between the steps of a flow."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.http.rate_limits import RateLimiter
@@ -34,10 +32,8 @@ from raftfs.server.service.sign_in.rejections import RejectionLog
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Person, SignIn
 from raftfs.server.state.reads.access import read_bindings, read_personal_tokens
-
-if TYPE_CHECKING:
-    from raftfs.server.service.sign_in.provider import IdentityProvider
-    from raftfs.server.service.sign_in.verification import Jwt
+lazy from raftfs.server.service.sign_in.provider import IdentityProvider
+lazy from raftfs.server.service.sign_in.verification import Jwt, quoted
 
 log = logging.getLogger(__name__)
 
@@ -125,8 +121,6 @@ class SignInService:
         text = redact(text)
         if not self.providers:
             raise SignInFailed(f"node {self._context.config.id} has no identity provider in [[auth.providers]]")
-        from raftfs.server.service.sign_in.verification import Jwt, quoted
-
         jwt = Jwt(text)
         issuer = jwt.claims.get("iss")
         found = (

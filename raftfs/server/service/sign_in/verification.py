@@ -1,7 +1,5 @@
 """Verifies JWTs. ``joserfc`` checks the signatures; only keys that the issuer has published are ever used."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Collection, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The state machine never parses a document, so the translation can change between
 The column ``denials`` exists since format 7, which is also when a user's name began to replace its variable.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The stored form of a credential's lineage; see ``lineage``. It is JSON, so that SQL can search it for an ancestor."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

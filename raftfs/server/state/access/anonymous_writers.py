@@ -5,8 +5,6 @@ so its grants never change. It is valid while that share exists, the cluster all
 public access block does not suspend the policy. Whatever checks a token therefore checks all of these, in log order.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -4,8 +4,6 @@ A binding never changes. A replacement gets a new number, and the sessions and p
 number are revoked in the same command, so that no cache holds outdated grants.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from typing import Any

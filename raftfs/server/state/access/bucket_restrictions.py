@@ -1,7 +1,5 @@
 """The settings of a bucket that limit public access."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

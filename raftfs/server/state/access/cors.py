@@ -1,7 +1,5 @@
 """The cluster's CORS origins, which apply to the HTTP API, and to S3 buckets that have no CORS rules."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetCorsOrigins

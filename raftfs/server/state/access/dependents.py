@@ -5,8 +5,6 @@ as an ordinary token, and is deleted with its parent. Temporary ones can be too 
 their own, and are deleted in small steps when other keys are created.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 import msgspec

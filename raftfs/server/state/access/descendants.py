@@ -4,8 +4,6 @@ One log entry revokes them all, so that a thief cannot replace them faster than 
 numbers of tokens, shares and bindings bound its work. Temporary keys end with their parents, without being deleted.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 

@@ -5,8 +5,6 @@ hides nothing. Ancestors are names instead of ids, so they survive the rotation 
 restored cluster or a standby. Credentials from before format 6 have no lineage.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

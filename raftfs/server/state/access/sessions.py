@@ -4,8 +4,6 @@ They are rows of the ``token`` table, so that every interface and cache treats t
 limits of their own, and do not count towards the limit on tokens.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final

@@ -9,8 +9,6 @@ A bucket policy is a single public share, so it is replaced, revoked and expired
 outlive the access that it describes.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any, Final
 

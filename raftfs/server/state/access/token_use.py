@@ -1,7 +1,5 @@
 """The recorded time of each token's last use, in the column ``token.used_ms``; see ``service.token_use``."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ tokens are deleted when others are created. Sessions, personal keys and dependen
 and ``dependents``.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sqlite3

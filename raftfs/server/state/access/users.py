@@ -5,8 +5,6 @@ change to a policy writes one row however many keys it affects. Neither users no
 limit, so only an unrestricted administrator may change them.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 

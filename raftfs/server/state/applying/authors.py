@@ -1,7 +1,5 @@
 """Decides who is recorded as the author of the revisions that a step has made."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Applies a log entry: checks each envelope, has its command executed, and chains the results into the state hash."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from blake3 import blake3

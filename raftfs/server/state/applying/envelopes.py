@@ -1,7 +1,5 @@
 """Decodes the commands of an entry, and recognizes the plain writes among them. None is an undecodable envelope."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -18,7 +16,7 @@ def decode_envelopes(commands: Sequence[bytes]) -> list[Envelope | None]:
 def _try_decode_envelope(command: bytes) -> Envelope | None:
     try:
         return decode_envelope(command)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
 
 

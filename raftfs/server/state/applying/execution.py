@@ -1,7 +1,5 @@
 """Runs a command through its guards and its handler, and records what it has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """``SwitchFormat``: migrates the state to a newer data format."""
 
-from __future__ import annotations
-
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN
 from raftfs.errors import DataTooNew, DataTooOld

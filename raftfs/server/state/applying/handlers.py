@@ -1,7 +1,5 @@
 """The table of all commands: the handler of each, and the guards that it passes on its way there."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The objects that several handlers share, and the caches that a rollback must reset."""
 
-from __future__ import annotations
-
 from raftfs.server.state.access.tokens import Tokens
 from raftfs.server.state.chunks.placement import PlacementCommandHandler
 from raftfs.server.state.chunks.uploads import Uploads

@@ -5,8 +5,6 @@ only the goal: members fetch the chunks that they lack, and evict those not assi
 Without a table, every member holds every chunk.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -5,8 +5,6 @@ the row and hands the content to a file version, in O(1) and without changing an
 references. An unreferenced chunk loses its row, and the chunk store may delete its data after a grace period.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import sqlite3

@@ -1,7 +1,5 @@
 """Commands for tokens, bindings, sessions, users and their policies, and the stored credentials."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.common.redaction import Redacted, RedactedFields

@@ -1,7 +1,5 @@
 """Commands that configure a bucket or set a directory's quota."""
 
-from __future__ import annotations
-
 from raftfs.common.buckets import BucketConfiguration
 from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.standby_markers import _ReplicationRecord

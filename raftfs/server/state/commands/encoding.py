@@ -1,7 +1,5 @@
 """The envelope in which the Raft log stores a command, and the MessagePack encoding of commands and results."""
 
-from __future__ import annotations
-
 import operator
 from functools import reduce
 from typing import TYPE_CHECKING, TypeAlias

@@ -1,7 +1,5 @@
 """Commands that erase the bytes of permanently deleted versions."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.server.state.command_properties import Added, BaseCommand, Changes, Space, Standby, Weight, declare

@@ -1,7 +1,5 @@
 """Commands that write, move and delete files and directories, and the attributes of a file."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.common.revisions import FileRevision

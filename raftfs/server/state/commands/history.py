@@ -1,7 +1,5 @@
 """Commands that keep, restore and delete old versions: history policies, snapshots, read holds and pruning."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

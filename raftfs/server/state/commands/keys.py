@@ -1,7 +1,5 @@
 """Commands that delete S3 keys, or create the key of a directory."""
 
-from __future__ import annotations
-
 from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.commands.files import ObjectCondition
 from raftfs.server.state.standby_markers import _ReplicationRecord

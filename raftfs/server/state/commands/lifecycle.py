@@ -1,7 +1,5 @@
 """Commands that set, apply and pause lifecycle rules."""
 
-from __future__ import annotations
-
 from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.commands.files import SourceFile
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals

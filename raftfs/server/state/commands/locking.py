@@ -1,7 +1,5 @@
 """Commands for file locks, delegations and leases."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.server.state.command_properties import Added, BaseCommand, Changes, Space, Standby, Weight, declare

@@ -1,7 +1,5 @@
 """Commands that protect versions with a retention or a legal hold."""
 
-from __future__ import annotations
-
 from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.object_lock_records import DefaultRetention, Retention
 

@@ -1,7 +1,5 @@
 """Commands that grant access without a token: shares and bucket policies."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.common.redaction import RedactedFields

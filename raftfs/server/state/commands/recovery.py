@@ -1,7 +1,5 @@
 """Commands of backups, restores and replication, most of which import another cluster's versions or configuration."""
 
-from __future__ import annotations
-
 from raftfs.common.redaction import RedactedFields
 from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.commands.access import AccountDetails, Ancestor, Grant, Person, SetBinding, TokenCreate

@@ -1,7 +1,5 @@
 """The result of a command."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from raftfs.server.state.commands.files import Stat

@@ -1,7 +1,5 @@
 """The command that applies several operations atomically, and its preconditions."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.server.state.command_properties import Added, BaseCommand, Changes, Space, Standby, Weight, declare

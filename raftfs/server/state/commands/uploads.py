@@ -1,7 +1,5 @@
 """Commands that begin, extend and end an upload."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from raftfs.server.state.command_properties import Added, BaseCommand, Changes, Space, Standby, Weight, declare

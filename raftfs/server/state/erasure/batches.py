@@ -5,8 +5,6 @@ searches other rows for its remnants (see ``remnants``), removes them with this 
 with ``Erase``. From that entry on, the data can remain only in unused space and in the log, where each member wipes it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

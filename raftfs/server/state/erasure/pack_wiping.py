@@ -5,8 +5,6 @@ when it was moved, repaired or converted to a chunk. A dead range stays dead: by
 pack, which is never truncated.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3

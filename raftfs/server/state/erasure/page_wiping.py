@@ -8,8 +8,6 @@ Each range is cleared sector by sector, ending with four bytes that preserve the
 stays valid no matter which of its sectors reach the disk, and a crash needs no recovery.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Callable, Iterator

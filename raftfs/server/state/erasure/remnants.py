@@ -5,8 +5,6 @@ The tables have no indexes for these searches, because every write would pay for
 for a whole batch of versions, in its own read transaction.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Sequence, Set

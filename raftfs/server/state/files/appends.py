@@ -1,7 +1,5 @@
 """``Append`` and ``CompactAppends``. See ``pieces`` for how the versions of a growing file share their data."""
 
-from __future__ import annotations
-
 from blake3 import blake3
 
 from raftfs.common import paths

@@ -4,8 +4,6 @@ Attributes are stored as metadata (``raftfs.common.disk.file_attributes``). The 
 for every interface. They are part of the data format, as are the functions that parse and convert the values.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Mapping
 

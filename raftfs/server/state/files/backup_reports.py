@@ -1,7 +1,5 @@
 """The latest backup that was reported for each destination. The reports are only displayed; nothing depends on them."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import NamedTuple
 

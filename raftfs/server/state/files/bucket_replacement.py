@@ -1,7 +1,5 @@
 """Decides which configuration a bucket has after a directory was moved, copied or restored to its path."""
 
-from __future__ import annotations
-
 import sqlite3
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds the operations with a given author that only copy that author's earlier work; see ``tables.authorship``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.server.state.queries.events import Change

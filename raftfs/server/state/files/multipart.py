@@ -1,7 +1,5 @@
 """The command ``CompleteMultipart``. The names of the uploads (``protocol.upload_names``) are part of the format."""
 
-from __future__ import annotations
-
 from raftfs.server.state.chunks.uploads import Uploads, find_upload
 from raftfs.server.state.commands import Code, CompleteMultipart, Result
 from raftfs.server.state.context import CommandContext

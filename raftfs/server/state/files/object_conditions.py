@@ -1,7 +1,5 @@
 """Evaluates S3's conditions on the stored attributes of a version."""
 
-from __future__ import annotations
-
 from raftfs.common.protocol.object_metadata import EMPTY_ETAG, file_checksums
 from raftfs.server.state.commands import Code, ObjectCondition, Stat
 from raftfs.server.state.rejections import Rejected

@@ -4,8 +4,6 @@ Compaction never changes the bytes of a content. Its only precondition is theref
 can be patched further while the leader prepares a compaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.server.state.chunks.uploads import Uploads

@@ -4,8 +4,6 @@ There is no index from a directory to its path, so the tree is walked in path or
 per page. A page may therefore be short or empty even though more pages follow.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple

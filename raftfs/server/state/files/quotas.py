@@ -7,8 +7,6 @@ accumulated in memory and flushed once per log entry, so a hundred writes to one
 An exceeded quota has the HTTP status 413, which clients do not retry. 507 is for full disks, where a retry can succeed.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

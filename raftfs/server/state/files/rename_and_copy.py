@@ -7,8 +7,6 @@ Copying a directory of n files thus advances the tree's revision by n. The new d
 revisions, so that no reader sees a partial copy.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.common import paths

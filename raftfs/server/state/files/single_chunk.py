@@ -1,7 +1,5 @@
 """The command that writes a file of one chunk, which needs no upload."""
 
-from __future__ import annotations
-
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, CommitChunk, Result
 from raftfs.server.state.context import CommandContext

@@ -5,8 +5,6 @@ is created at least half an interval after the previous one, and is retained for
 A name that is taken gets a suffix, and a snapshot whose expiry a client changes becomes an ordinary one.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ A *locked* snapshot cannot be deleted or shortened. It expires once the state's 
 steady time (see ``steady_time``) has reached ``steady_end_ms``, so setting the clocks does not shorten it either.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

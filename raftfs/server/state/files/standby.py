@@ -4,8 +4,6 @@ A replicator may need several transactions to apply one change of the source. Th
 snapshot with a reserved name retains the revision before them, and readers see that revision as the current one.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final

@@ -6,8 +6,6 @@ of one file. No read sees the tree between two operations; see ``revision_spans`
 The result contains no paths, so that the response to 1,000 operations stays small.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from msgspec.structs import replace

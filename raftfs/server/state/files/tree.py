@@ -8,8 +8,6 @@ precedes a failed precondition. With ``if_match`` and a missing path, a write fa
 needs an existing file reports NOT_FOUND.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

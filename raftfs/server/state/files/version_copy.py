@@ -1,7 +1,5 @@
 """The command ``CopyVersion``: a write that shares the content of another version, so it needs no new replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import TypeAlias
 

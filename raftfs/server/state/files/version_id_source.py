@@ -1,7 +1,5 @@
 """Gives new versions and delete markers their IDs; see ``version_tables.version_ids``."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -9,8 +9,6 @@ A run that survives gets an explicit end, so a missed reference could lose an au
 If both are set, the versions of that inode from that revision on are marked already.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from itertools import pairwise
 from typing import Final

@@ -7,8 +7,6 @@ Moving a file into one thus cannot shorten the history of the directory that it 
 The names stay until they expire, so a read of a deleted version raises Pruned instead of finding nothing.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from typing import Final, NamedTuple

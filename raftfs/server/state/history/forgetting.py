@@ -9,8 +9,6 @@ and metadata, as if the forgotten one had never been written. It gets a new inod
 unchanged. Forgetting a file's last removal restores the file in the same way.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain

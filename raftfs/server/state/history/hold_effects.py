@@ -1,7 +1,5 @@
 """What a read hold delays, for the status of a cluster. No command depends on this."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """``SetReadHolds``: records and releases read holds (see ``version_tables.read_holds``)."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 

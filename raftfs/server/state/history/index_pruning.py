@@ -4,8 +4,6 @@ One step of pruning can pass any number of their rows, for example after a year 
 they are deleted in bounded steps of their own. A row that is left meanwhile changes no read.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.compatibility.formats import Since

@@ -14,8 +14,6 @@ Removing a directory only ends its name. The rows below it stay live until that 
 the revision of the removal, and are pruned accordingly.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import Counter
 from contextlib import closing

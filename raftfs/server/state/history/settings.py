@@ -1,7 +1,5 @@
 """Cluster-wide settings. They are part of the replicated state, so that all nodes use the same values."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetSettings

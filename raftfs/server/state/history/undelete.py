@@ -6,8 +6,6 @@ that was removed as a whole, or a file that was moved away or already restored. 
 its old path is copied too; otherwise, forgetting its versions at the new path would remove them from the old history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftfs.common import paths

@@ -1,8 +1,6 @@
 """``DeleteKeys``: deletes S3 keys and versions, each with a result of its own, and the directories that they leave
 empty. Removing such a directory needs no permission, just as creating it needed none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """``PutDirectoryKey``: stores an S3 key that ends with a slash as a directory with metadata."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.common.disk.file_attributes import ownership_of

@@ -9,8 +9,6 @@ directory got its rules cannot be dated, and is ignored.
 Each gap of over two hours between commands also counts as skipped, since a leader can fail before it reports a step.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

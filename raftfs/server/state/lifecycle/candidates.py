@@ -10,8 +10,6 @@ A query filters a thousand names, so the cost per file does not depend on the si
 and each path with kept versions adds two queries.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A file is deleted by an ordinary ``Remove``. A version is deleted as pruning wou
 never makes an older version current, and requests no secure erasure, which scans whole tables for each batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftfs.common import paths

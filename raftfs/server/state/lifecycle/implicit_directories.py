@@ -1,7 +1,5 @@
 """Decides which directories exist only for the keys in them. S3 clients would see an empty one as a key."""
 
-from __future__ import annotations
-
 from raftfs.common.buckets import bucket_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import overlaps_replicated_paths

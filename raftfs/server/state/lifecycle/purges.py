@@ -3,8 +3,6 @@
 Such a deletion has no event, so this is how an undo learns of it. A directory has one row for each author.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

@@ -1,8 +1,6 @@
 """Searches a directory for what its lifecycle rules delete, one bounded page per read transaction. There is no index by
 age, because every write would pay for it."""
 
-from __future__ import annotations
-
 import sqlite3
 from dataclasses import dataclass, field
 

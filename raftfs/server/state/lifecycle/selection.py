@@ -4,8 +4,6 @@ The state machine calls this module when it applies ``Expire``. Its results are 
 they changed for a released format, members would diverge.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from itertools import islice

@@ -7,8 +7,6 @@ Paused rules keep their schedule, so that this cleanup and the dating of revisio
 The pause is a flag of the row, not of its rules, because S3 clients read their rules back and write them again.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing

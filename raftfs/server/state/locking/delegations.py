@@ -4,8 +4,6 @@ Meanwhile the state does not know these locks, so it lets no client lock the fil
 its locks when it returns the delegation. If its lease ends first, they end with it, like all locks.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

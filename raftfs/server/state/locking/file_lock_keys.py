@@ -4,8 +4,6 @@ A lock on a path has that path as its key. Since format 5, a lock can be on a fi
 that it follows renames and outlives the name. The two kinds conflict with each other while the file is at the path.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -1,8 +1,6 @@
 """Advisory POSIX-style byte-range locks: one writer or many readers. A lock ends with its lease, so a crashed program
 leaves none behind. Clients that request no locks can still read and write the file, which need not even exist."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -6,8 +6,6 @@ expired by the state's clock. A client that was suspended and has unknowingly lo
 anything. An expired lease cannot be renewed, even if no other client has acquired it since.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The directories in which object lock is enabled. They are identified by path, so they cannot be moved or replaced."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,8 +1,6 @@
 """Wraps the handler of every command that changes the tree: it checks the command against object lock, runs the
 handler, and then records what changed in locked directories. Outside of them it runs no query."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import get_args

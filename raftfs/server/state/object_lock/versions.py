@@ -1,8 +1,6 @@
 """Keeps the rows of locked versions (see ``version_tables.locked_versions``), and decides how their locks may
 change."""
 
-from __future__ import annotations
-
 from itertools import chain, islice
 from typing import Final, NoReturn
 

@@ -3,8 +3,6 @@
 The result may name too many paths, but never too few. A change also affects the directories above its path.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from dataclasses import dataclass, field
 
@@ -74,5 +72,5 @@ def _affects_subtree(db: sqlite3.Connection, event: Event, change: Change) -> bo
     inside = f"{change.path}/"
     try:
         return load_versioning(db, inside, event.since) != load_versioning(db, inside, event.revision)
-    except (MalformedSetting, Pruned):
+    except MalformedSetting, Pruned:
         return True

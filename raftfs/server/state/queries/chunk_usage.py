@@ -4,8 +4,6 @@ No index leads from chunks to paths, because it would slow down every write. So 
 directory level. SQLite filters the rows, which is fast and releases the GIL. Never call it on the event loop.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Collection, Iterable, Set

@@ -1,7 +1,5 @@
 """Lists deleted entries that can be restored: those of one directory by name, or those of a subtree newest first."""
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections.abc import Iterator

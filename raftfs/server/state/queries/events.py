@@ -5,8 +5,6 @@ revision, on any node. Old rows are pruned by count and by age, at the same log 
 ``DeleteKeys`` counts as a command here.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing

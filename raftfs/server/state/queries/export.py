@@ -5,8 +5,6 @@ file whose chunks do not fit on a page continues on the next. A page also ends w
 patched chunk has no stored digest, so the node hashes it and caches the digest for copies and later exports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -158,7 +156,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         """Return None if it is unknown, which leaves the files with their stored IDs."""
         try:
             return load_versioning(db, path, self.at)
-        except (MalformedSetting, Pruned):
+        except MalformedSetting, Pruned:
             return None
 
     def _read_page(self, db: StateConnection, top: VersionRow, cursor: str | None, limit: int) -> ExportPage:

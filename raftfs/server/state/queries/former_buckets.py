@@ -4,8 +4,6 @@ The state machine records only the deletion of a bucket. A rename is inferred he
 checks. **No command may use this module**: stored logs depend on commands that see these entries.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from functools import cached_property

@@ -4,8 +4,6 @@
 in the set. A ``**`` component matches zero or more directories. A pattern without wildcards matches only itself.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from typing import Final

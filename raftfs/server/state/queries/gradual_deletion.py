@@ -4,8 +4,6 @@ S3 clients and ``rm -r`` delete a tree entry by entry, so the last state of its 
 these requests belong together. They count as one deletion back to the last write, rename or long pause in the tree.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Forgetting the current version makes the previous one current, and any number of
 leader reads them in a thread. What is hidden never becomes visible again, so the gaps hold whatever is applied first.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Whether a history policy has anything to keep below a path. The leader checks renames with these queries."""
 
-from __future__ import annotations
-
 import sqlite3
 from itertools import islice
 

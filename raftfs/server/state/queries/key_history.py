@@ -1,8 +1,6 @@
 """Lists the versions of all current and past files below a directory, in key order (see ``KeyWalk``) and newest first
 within a key. S3 clients use it to list and delete old versions. A directory key is listed only in its current state."""
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections.abc import Callable, Iterator

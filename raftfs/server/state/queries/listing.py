@@ -8,14 +8,12 @@ without being the last: it also ends at a size limit, or after many entries that
 cursor: a page starts after the last key, or after any other string.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from base64 import b64decode, urlsafe_b64encode
 from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import msgspec
 from blake3 import blake3
@@ -31,8 +29,6 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
-
-CursorT = TypeVar("CursorT", bound=msgspec.Struct)
 
 _READ_AHEAD_MIN = 16  # entries per query in a directory; doubles with each query, up to the maximum
 _READ_AHEAD_MAX = 512
@@ -66,12 +62,12 @@ def serialize_cursor(cursor: msgspec.Struct) -> str:
     return urlsafe_b64encode(msgspec.msgpack.encode(cursor), padded=False).decode()
 
 
-def parse_cursor(text: str, decoder: msgspec.msgpack.Decoder[CursorT]) -> CursorT:
+def parse_cursor[CursorT: msgspec.Struct](text: str, decoder: msgspec.msgpack.Decoder[CursorT]) -> CursorT:
     """Decode a cursor string. Raises InvalidRequest if it is malformed."""
     try:
         # Unlike ``urlsafe_b64decode``, this rejects every character outside the alphabet.
         return decoder.decode(b64decode(text, altchars=b"-_", padded=False, ignorechars=b""))
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise InvalidRequest("the cursor is invalid: pass the `next` value of the previous page unchanged") from None
 
 

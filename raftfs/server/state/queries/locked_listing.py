@@ -1,7 +1,5 @@
 """Paginated listing of locked versions."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 

@@ -1,7 +1,5 @@
 """Finds a file that was moved to a path after its last change, so that its revision predates its arrival there."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from itertools import islice

@@ -5,8 +5,6 @@ component is looked up once per *binding* of its parent: a range of revisions in
 The bindings of ancestors during which the path cannot have existed are skipped; see ``tables.name_ends``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property

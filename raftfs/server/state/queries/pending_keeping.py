@@ -1,7 +1,5 @@
 """Finds the entries of a history that a policy keeps, but that a keeping job has yet to copy; see ``keeping_jobs``."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The results decide what log entries do, so a cell of that table can only change with a new data format.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Finds the name of a deleted file whose rows are still live, because pruning has not reached the deletion yet."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ can outlast it: a snapshot holds them after it is pruned, or it is forgotten or 
 So must all entries of a former bucket with the same name (see ``version_tables.history_policies``), whatever their IDs.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """The paths of past versions. A row does not know its path, so a path is first guessed or nominated, then verified."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections import defaultdict
 from typing import Final, NamedTuple

@@ -1,8 +1,6 @@
 """The export of histories: the current file of each path, and the noncurrent versions and delete markers that S3 lists
 or that are kept or locked. Paths are in byte order, and the entries of a path are newest first."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Container, Iterator, Sequence
 from itertools import groupby

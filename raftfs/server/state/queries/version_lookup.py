@@ -1,7 +1,5 @@
 """Finds versions and delete markers by their IDs, and adds the IDs to pages of the history."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Collection
 from functools import cache

@@ -1,7 +1,5 @@
 """Lists the withheld versions of a standby, and tells the source's delete markers from those of the replicator."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Tokens, bindings, shares and CORS origins."""
 
-from __future__ import annotations
-
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.bindings import list_bindings
 from raftfs.server.state.access.cors import load_cors_origins

@@ -1,7 +1,5 @@
 """The chunks that the state references, by digest and by sequence number."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """The connection that a ``Reader`` passes to its queries."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftfs.common.revisions import StoreRevision

@@ -1,7 +1,5 @@
 """The bytes of files that the database and its packs store, and their verification."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Lookups of one file or directory."""
 
-from __future__ import annotations
-
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.errors import IsADirectory, NotADirectory, NotFound, Pruned

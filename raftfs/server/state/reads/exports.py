@@ -1,7 +1,5 @@
 """Pages of files and versions with their chunks, for backups and replication."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 
 from raftfs import limits
@@ -117,6 +115,6 @@ def _export_small_files_of(db: ReadConnection, event: Event, top: str) -> Iterat
             continue
         try:
             page = export_subtree(db, change.path, limit=1, revision=StoreRevision(event.revision), since=0)
-        except (NotFound, Pruned, CorruptContent):  # the client fetches omitted files itself
+        except NotFound, Pruned, CorruptContent:  # the client fetches omitted files itself
             continue
         yield page.entries[0]

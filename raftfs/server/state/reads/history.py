@@ -1,7 +1,5 @@
 """Old versions, deletions and the events of watches."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.compatibility.formats import Since

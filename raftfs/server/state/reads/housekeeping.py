@@ -1,7 +1,5 @@
 """The cluster's settings, and the background work that is due."""
 
-from __future__ import annotations
-
 from raftfs.server.state.files.snapshot_schedule import next_snapshot_time_ms
 from raftfs.server.state.history.pruning import is_prune_due
 from raftfs.server.state.reads.connection import ReadConnection

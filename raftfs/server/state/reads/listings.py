@@ -1,7 +1,5 @@
 """Pages of a directory's entries, in path order or in S3 key order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

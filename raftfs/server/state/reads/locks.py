@@ -1,7 +1,5 @@
 """File locks and delegations."""
 
-from __future__ import annotations
-
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import (
     Delegation,

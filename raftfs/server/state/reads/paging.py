@@ -1,7 +1,5 @@
 """Checks of the arguments that all paginated queries share."""
 
-from __future__ import annotations
-
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """How far the state has come: its log position, clock, identity and timelines."""
 
-from __future__ import annotations
-
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Diverged, Pruned

@@ -4,8 +4,6 @@ Nearly every request and background job looks at these, often where it cannot wa
 them directly. Whatever grows with the number of files needs ``when_cached``, or a reader thread.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import limits

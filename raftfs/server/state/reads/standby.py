@@ -1,7 +1,5 @@
 """The state of asynchronous replication."""
 
-from __future__ import annotations
-
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.standby import (

@@ -4,8 +4,6 @@ While a standby hides a replicator's changes, readers see an earlier tree. The r
 the hidden changes may remove a block before what it suspends. Those of the newest tree apply too.
 """
 
-from __future__ import annotations
-
 from raftfs.server.state.commands import Share
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.reads.connection import ReadConnection

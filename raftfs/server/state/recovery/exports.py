@@ -4,12 +4,9 @@ Each function yields the records after the key ``after`` in order, with their ke
 that it has examined and skipped, so that the caller can bound its work.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import deque
 from collections.abc import Iterator
-from typing import TypeAlias, TypeVar
 
 from raftfs import limits
 from raftfs.common import paths
@@ -44,8 +41,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.version_tables.history_policies import select_history_policies
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 
-T = TypeVar("T")
-Export: TypeAlias = Iterator[tuple[str, T | None]]
+type Export[T] = Iterator[tuple[str, T | None]]
 
 
 def export_buckets(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Stat]:

@@ -4,8 +4,6 @@ They keep the original times, makers and owners, which the ordinary commands tak
 replaces the record with the same key. A record that has expired in the meantime is skipped.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 import msgspec

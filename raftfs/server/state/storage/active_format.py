@@ -1,7 +1,5 @@
 """The active data format of a database. It is stored as SQLite's ``user_version``, which every release can read."""
 
-from __future__ import annotations
-
 import sqlite3
 
 

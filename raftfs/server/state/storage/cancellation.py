@@ -1,7 +1,5 @@
 """Cooperative cancellation of a long read in a worker thread whose result is no longer awaited."""
 
-from __future__ import annotations
-
 import threading
 from contextvars import ContextVar
 from typing import Final

@@ -5,8 +5,6 @@ command that would copy corrupt bytes into ``content_appended`` copies zeros ins
 ``content`` row with an unreadable location. Reads of these bytes then fail as corrupt until they are restored.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping
 from contextlib import AbstractContextManager

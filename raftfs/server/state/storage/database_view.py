@@ -7,8 +7,6 @@ SQLite therefore gets a virtual file instead, which is assembled from the databa
 Nothing keeps the writer from overwriting those pages meanwhile. Results count only if ``is_intact`` holds afterwards.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sqlite3
@@ -22,7 +20,7 @@ from typing import Final, TypeAlias
 from raftfs.common.disk import portability
 from raftfs.errors import CorruptData
 from raftfs.limits import STATE_READER_CACHE_BYTES
-from raftfs.server.state.storage.packs import ConnectionT, PackReader
+from raftfs.server.state.storage.packs import PackReader, StateConnection
 from raftfs.server.state.storage.page_checksums import (
     INDEX_HEADER,
     PAGE_BYTES,
@@ -140,10 +138,10 @@ class DatabaseView:
             if salts == _UNSET_SALTS and os.fstat(self._database).st_mtime_ns != self._opened_mtime_ns:
                 return False
             return os.stat(self._index_path).st_ino == self._index_inode
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return False
 
-    def connect(self, kind: type[ConnectionT]) -> ConnectionT:
+    def connect[ConnectionT: StateConnection](self, kind: type[ConnectionT]) -> ConnectionT:
         """Return a connection to the view. A page that is unavailable for any reason fails a query with SQLITE_IOERR.
         Raises CorruptData for that, and HooksUnavailable."""
         with record_opened_files() as files:

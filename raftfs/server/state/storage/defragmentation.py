@@ -4,8 +4,6 @@ SQLite merges pages only when they are less than a third full, so deleting every
 deletes a range of rows and reinserts them, and is rolled back if that frees nothing.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Appends small contents to pack files as part of each entry's transaction; see ``packs``."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections import Counter

@@ -11,15 +11,13 @@ reference lost bytes. The next start detects the loss from the table's checksum 
 WAL. The state is then slightly older, and catches up from the Raft log.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import google_crc32c
 
@@ -294,9 +292,6 @@ class StateConnection(sqlite3.Connection):
         self.packs.close()
 
 
-ConnectionT = TypeVar("ConnectionT", bound=StateConnection)
-
-
 def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:
     """Return {number: size} for the packs whose unsynced bytes do not match their checksum."""
     lost = {}
@@ -305,7 +300,7 @@ def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:
         try:
             for _, part in iter_pack_blocks(db.packs.path(number), synced, size):
                 value = google_crc32c.extend(value, part)
-        except (FileNotFoundError, CorruptData):
+        except FileNotFoundError, CorruptData:
             value = -1
         if synced < size and (value != crc or db.packs.is_missing_or_truncated(number, size)):
             lost[number] = size

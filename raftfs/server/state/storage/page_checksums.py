@@ -10,8 +10,6 @@ salts) and the number of its frames that the checksums cover. A WAL with fewer f
 would mix its old pages with newer ones from the database. The database has all pages of such a WAL, so it is deleted.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys
@@ -150,7 +148,7 @@ class PageChecksums:
         try:
             if self.has_no_checkpointed_pages():
                 return
-        except (OSError, CorruptData):  # a newer release may store its checksums differently
+        except OSError, CorruptData:  # a newer release may store its checksums differently
             return
         self._verify_range(1, 1, skipped=_superseded_pages(self._written_frame_headers(), 1))
 

@@ -1,7 +1,5 @@
 """Two special ways for a connection to get its pages: without waiting for the disk, and keeping a copy of each."""
 
-from __future__ import annotations
-
 import os
 from traceback import clear_frames
 

@@ -9,8 +9,6 @@ It cannot catch what a signal handler raises at its first instruction, so do not
 uses while SIGINT raises KeyboardInterrupt.
 """
 
-from __future__ import annotations
-
 import _sqlite3
 import ctypes
 import os
@@ -276,7 +274,7 @@ def _default_vfs_by_symbol() -> int | None:
     """Return the address of the default VFS, or None if Python's SQLite library does not export its functions."""
     try:
         find = ctypes.CDLL(getattr(_sqlite3, "__file__", None)).sqlite3_vfs_find  # None: built into the interpreter
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
     find.argtypes = (c_char_p,)
     find.restype = c_void_p

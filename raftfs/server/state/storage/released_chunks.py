@@ -4,8 +4,6 @@ The list is kept in memory and is no part of the replicated state, so it works w
 space. It may name chunks that are still referenced, by another content or because the transaction was rolled back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

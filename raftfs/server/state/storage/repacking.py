@@ -5,8 +5,6 @@ large the pack is. Records do not store their content id, so a round starts with
 all packs that it will evacuate. These packs cannot grow afterwards, because none of them is the newest.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from array import array

@@ -1,7 +1,5 @@
 """Copies of the few database pages that the event loop must be able to read at any time; see ``reads.resident``."""
 
-from __future__ import annotations
-
 from raftfs.server.state.storage.page_checksums import page_checksum
 
 

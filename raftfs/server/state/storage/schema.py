@@ -5,8 +5,6 @@ listings and emptiness checks never read history. A superseded row moves to the 
 together with the revision at which it ended (``rev_to``, exclusive).
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os
@@ -16,7 +14,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private, remove_world_access
@@ -36,7 +34,6 @@ from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.packs import (
-    ConnectionT,
     PackReader,
     StateConnection,
     find_packs_with_lost_tails,
@@ -60,7 +57,6 @@ from raftfs.server.state.storage.read_hooks import (
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 ROOT_INODE: Final = 1
 INTEGER_MAX: Final = 2**63 - 1
@@ -403,7 +399,7 @@ def wal_references_lost_bytes(path: Path) -> bool:
     return any(size > durable.get(number, 0) for number, size in lost.items())
 
 
-def _query_with_new_connection(path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
+def _query_with_new_connection[T](path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
     db = _connect(StateConnection, path, uri_params)
     try:
         return query(db)
@@ -518,7 +514,7 @@ def open_reader(path: Path) -> StateConnection:
     return open_reader_as(StateConnection, path)
 
 
-def open_reader_as(kind: type[ConnectionT], path: Path) -> ConnectionT:
+def open_reader_as[ConnectionT: StateConnection](kind: type[ConnectionT], path: Path) -> ConnectionT:
     """Like ``open_reader``, for a subclass of the connection."""
     verifier = find_verifier(path)
     if verifier is None or verifier.vfs is None:
@@ -526,7 +522,9 @@ def open_reader_as(kind: type[ConnectionT], path: Path) -> ConnectionT:
     return _open_and_validate(kind, path, f"mode=ro&vfs={verifier.vfs}", writer=False, verifier=verifier)
 
 
-def _connect_verified(kind: type[ConnectionT], path: Path, uri_params: str, verifier: PageVerifier) -> ConnectionT:
+def _connect_verified[ConnectionT: StateConnection](
+    kind: type[ConnectionT], path: Path, uri_params: str, verifier: PageVerifier
+) -> ConnectionT:
     with record_opened_files() as files:
         db = _connect(kind, path, uri_params)
         try:
@@ -541,7 +539,7 @@ def _connect_verified(kind: type[ConnectionT], path: Path, uri_params: str, veri
     return db
 
 
-def _connect(kind: type[ConnectionT], path: Path, uri_params: str) -> ConnectionT:
+def _connect[ConnectionT: StateConnection](kind: type[ConnectionT], path: Path, uri_params: str) -> ConnectionT:
     try:
         db = sqlite3.connect(
             f"{path.absolute().as_uri()}?{uri_params}",
@@ -559,7 +557,7 @@ def _connect(kind: type[ConnectionT], path: Path, uri_params: str) -> Connection
     return db
 
 
-def _open_and_validate(
+def _open_and_validate[ConnectionT: StateConnection](
     kind: type[ConnectionT],
     path: Path,
     uri_params: str,

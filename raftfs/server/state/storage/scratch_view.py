@@ -4,8 +4,6 @@ SQLite opens the null device and gets its pages from a virtual file, so it has n
 change the database. The view takes no lock either, and so never delays a commit or a checkpoint.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable

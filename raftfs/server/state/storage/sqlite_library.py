@@ -1,7 +1,5 @@
 """A startup check of the SQLite library, which comes with Python or the operating system, so pip cannot choose it."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from contextlib import closing

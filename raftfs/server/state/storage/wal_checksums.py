@@ -4,8 +4,6 @@ SQLite verifies a frame only when it recovers the WAL at startup, not when a que
 Its own checksum takes too long to compute in Python.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct
@@ -176,7 +174,7 @@ class WalChecksums:
                 self.update()
             page, checksum = self._frames[position]
             data = source(self.fd, offset, page, checksum)
-        except (IndexError, OSError, CorruptData):
+        except IndexError, OSError, CorruptData:
             return None
         return data if google_crc32c.value(data) ^ page == checksum else None
 

@@ -8,8 +8,6 @@ the others in ``until``.
 A run is ``delayed`` if its author did the work at an earlier time, and a restore or a replicator only copied it here.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Generator, Iterable

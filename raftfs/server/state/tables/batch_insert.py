@@ -4,8 +4,6 @@ Most commands create or delete files and do not read each other's rows. The buff
 might read them, and before the commit. Entries of plain writes share it; all others begin and end with it empty.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from functools import cache

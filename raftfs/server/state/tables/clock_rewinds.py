@@ -5,8 +5,6 @@ From format 6 on, this takes bounded steps. ``SetClock`` does the first, ``Prune
 A step changes only the times that are in the future at that moment, and so none that was written after the rewind.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ steps, because a file may have millions. An unreferenced chunk is deleted from t
 may delete its bytes. A patch series references its base as a version does, and ends with its last content.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.compatibility.formats import Since

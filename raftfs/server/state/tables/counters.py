@@ -8,8 +8,6 @@ A restore sends ``SkipCounters``, and a promotion skips in its own transaction. 
 the term of its log entry. That entry has no time, so two recoveries from the same log skip to the same number.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SkipCounters

@@ -3,8 +3,6 @@
 Any metadata does, with one exception: a directory whose key was deleted keeps its mode and owner, and gets a mark.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

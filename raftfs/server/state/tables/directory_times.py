@@ -4,8 +4,6 @@ It is stored in the directory's row of ``below``, which such a change updates an
 version of the directory.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 

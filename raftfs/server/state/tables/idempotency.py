@@ -6,8 +6,6 @@ are ``_RETRYABLE_CODES``, which concern only one attempt; a retry, for example w
 Results are numbered consecutively. The oldest are pruned by count and by age, at the same log entries on every node.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 

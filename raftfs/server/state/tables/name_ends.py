@@ -7,8 +7,6 @@ Invariant: if a path lost its inode at a revision after ``load_index_start``, th
 ``TREE`` row for an ancestor. A row may outlast the name that it describes.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Batches the name lookups for the files that one log entry creates or deletes."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Sequence
 from functools import cache

@@ -5,8 +5,6 @@ before R, and otherwise the past row that covers R. A name without a version rai
 changes a command may make.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Sequence
 from functools import cache, partial

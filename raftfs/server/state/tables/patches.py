@@ -6,8 +6,6 @@ small content, and content ids only increase, so a higher id means a later patch
 appended to a patched content are its own pieces, starting at its ``size``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ The exception is an append to a version whose content was already extended throu
 file or a restored old version. The file then gets a new content, which shares the chunks.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from itertools import groupby
 from typing import Final, NamedTuple

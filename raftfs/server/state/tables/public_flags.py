@@ -7,8 +7,6 @@ Names from before data format 10 end no flag, because the flags were in effect u
 ``namespace.to_stat`` returns the stored flag. Pass the result through ``PublicFlags.apply`` before it leaves the state.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from functools import cached_property
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Such a command is atomic, so a read at any of its revisions sees the tree at its
 readable at its own revision. The ``jump`` table has the first and last revision of each such command.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 

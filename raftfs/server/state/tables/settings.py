@@ -1,7 +1,5 @@
 """The ``setting`` table, which holds the cluster settings that differ from their defaults."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.server.state.rules import Rules

@@ -7,8 +7,6 @@ While anything is locked, the leader reports a step within seconds, but it can f
 advances steady time by more than ``steady_advance_ms_max``, and an idle leader proposes a ``Prune`` more often.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.compatibility.formats import Since

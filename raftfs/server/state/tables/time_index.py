@@ -4,8 +4,6 @@ Events have exact timestamps, but cover only recent changes. The ``minute`` tabl
 tree changed, for the whole retained history. A time older than the events is therefore rounded down to its minute.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_right
 from typing import Final

@@ -9,8 +9,6 @@ The id of the first timeline is also the *identity* of the cluster, which never 
 covers the nonce of the command that switched to this format.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

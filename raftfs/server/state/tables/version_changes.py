@@ -10,8 +10,6 @@ or that expire, locks that end, and corrected times. The root stands for all pat
 The feed reaches back at least as far as the events, as a reader that has missed events compares everything.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

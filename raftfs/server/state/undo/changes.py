@@ -1,7 +1,5 @@
 """Finds the changes of one author by scanning the events, newest first. No index exists that would slow each write."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

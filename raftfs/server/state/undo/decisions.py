@@ -4,8 +4,6 @@ A *streak* is a sequence of the author's changes to a path with nobody else's in
 change, by returning the path to the state before that, unless someone else has changed the path after the streak.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from functools import cache, lru_cache, partial

@@ -1,7 +1,5 @@
 """Reports the effects of an author's work that an undo does not reverse, so that it never looks complete by mistake."""
 
-from __future__ import annotations
-
 import shlex
 import sqlite3
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The states that a path has had, each with the revisions at which it began and ended. Pruning raises no error here."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple

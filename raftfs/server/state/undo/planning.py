@@ -4,8 +4,6 @@ A moved file is only removed if its old path can be restored. Paths are otherwis
 path would delete the file.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

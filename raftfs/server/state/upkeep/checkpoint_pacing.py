@@ -4,8 +4,6 @@
 files only through ``WriteAheadLog``, whose calls are safe in any order, and never decides whether something is synced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds corruption in the database of a running member, and corrects flipped bits."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from pathlib import Path
 

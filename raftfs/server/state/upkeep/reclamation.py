@@ -1,7 +1,5 @@
 """Returns unused space of the database and its packs to the file system, and reports the chunks to collect."""
 
-from __future__ import annotations
-
 import sqlite3
 from enum import Enum, auto
 from pathlib import Path

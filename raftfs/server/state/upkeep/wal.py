@@ -10,8 +10,6 @@ Two invariants hold for any order of calls and any arguments, so that no mistake
 Keep clocks, thresholds and other heuristics out of this module.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

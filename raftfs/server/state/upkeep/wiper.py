@@ -1,7 +1,5 @@
 """The steps of ``wipe_deleted_data``, which remember between its runs what they have already wiped."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs import limits

@@ -3,8 +3,6 @@
 Nothing but speed depends on this. The WAL keeps all frames until an ordinary checkpoint has synced the database.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ Those rows have no stored version IDs. The IDs that would be derived from their 
 has handed out for other versions of the same files, so they get IDs of another form; see ``Versioning.copied_until``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 

@@ -6,8 +6,6 @@ that wait. It returns to the start after ``kept_lock_recheck_ms``. A late releas
 whether a version is locked does not depend on it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

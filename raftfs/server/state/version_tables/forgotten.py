@@ -6,8 +6,6 @@ stay. So this table lists, by path and revision, what the history must omit. ``i
 be deleted as soon as it is no longer needed, and 0 otherwise.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

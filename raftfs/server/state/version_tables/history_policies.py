@@ -9,8 +9,6 @@ renaming or copying a directory to that name clears it, because that may be the 
 is not exported; a standby follows its source's export instead.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any, NamedTuple
 

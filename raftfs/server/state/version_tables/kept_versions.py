@@ -5,8 +5,6 @@ marker. Pruning of the history knows nothing of it. A path has one row for each 
 ``kept_below`` has the totals of each directory, by path.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

@@ -7,8 +7,6 @@ A lock belongs to the data at a path, which ``origin`` identifies. If the same d
 path, there are two rows with the same lock: the version that was locked first, and the latest one.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

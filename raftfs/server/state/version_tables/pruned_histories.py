@@ -3,8 +3,6 @@
 Like the history itself, a row belongs to the bucket's name, and outlasts the bucket. It decides nothing.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final, NamedTuple
 

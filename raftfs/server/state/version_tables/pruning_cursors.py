@@ -4,8 +4,6 @@ Any number of rows can end at one revision, such as all files of a deleted direc
 format 6 on, a cursor can therefore stop within a revision. Its names come first, then its versions, each by their key.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from itertools import zip_longest

@@ -6,8 +6,6 @@ deleting the version. No history lists that row: it serves only reads of its pat
 The hold of a directory is a hidden snapshot whose name has the directory's path; see ``queries.protection``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lookups in both tables whose versions outlast the history: ``kept_versions`` and ``locked_versions``."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from raftfs.server.state.storage.schema import INTEGER_MAX

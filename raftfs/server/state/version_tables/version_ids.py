@@ -8,8 +8,6 @@ A version from before format 6 has no stored ID. It keeps its decimal one, which
 bucket's versioning changed.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -4,8 +4,6 @@ A row holds a former row of ``kept_version`` with its reference to the content. 
 ``versioning.withholding`` decides what the tables contain.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Applies ``ConfigureBucket``, and keeps ``SetMetadata`` from changing a bucket's configuration by accident."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

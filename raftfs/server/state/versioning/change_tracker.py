@@ -1,8 +1,6 @@
 """Follows the changes of the tree: stores the IDs of delete markers, keeps the versions that have ended, and moves,
 ends and revives history policies with their directories. Also applies ``SetHistoryPolicy``."""
 
-from __future__ import annotations
-
 import sqlite3
 
 import msgspec

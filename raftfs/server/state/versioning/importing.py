@@ -5,8 +5,6 @@ It becomes a row of ``kept_version`` at a given *position*, so it can go beneath
 Nothing here deletes a version, changes its data or weakens its lock.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import islice
 

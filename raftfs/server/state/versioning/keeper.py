@@ -4,8 +4,6 @@ It reads a path's history after the command has changed it, so no command needs 
 transaction leaves behind is kept.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from functools import partial
 from typing import NamedTuple
@@ -211,7 +209,7 @@ class VersionKeeper:
                 partial(self._tree.count_searched_rows, context),
                 settled,
             )
-        except (HistoryTooLong, MalformedSetting):
+        except HistoryTooLong, MalformedSetting:
             return False
         return NULL_ID in found and _origin(found[NULL_ID].entry) == row.origin
 

@@ -5,8 +5,6 @@ instead. The command does the first step, which is enough for a small directory,
 **Pruning does not pass a job's first revision**, so the history still has everything that the job must keep.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ of those paths can have referred to any number of directories over time, so the 
 It may also return a key at which no file ever was, which is harmless: that key has no versions to keep.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

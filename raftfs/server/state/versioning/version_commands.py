@@ -1,7 +1,5 @@
 """The commands that address versions by their IDs: deleting them, tagging them, and making them public or private."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

@@ -1,8 +1,6 @@
 """Replicates permanent deletions with a delay. A standby *withholds* a version that its source has deleted: it hides
 the version at once, but deletes it only when it is due, and an administrator can restore it until then."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import islice
 

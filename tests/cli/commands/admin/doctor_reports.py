@@ -1,7 +1,5 @@
 """Runs ``raftfs doctor``, and selects the findings of its report."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from typing import Any

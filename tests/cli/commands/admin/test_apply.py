@@ -1,7 +1,5 @@
 """``raftfs apply``, and S3 keys with a chosen secret on the command line."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """``raftfs bench`` against a real cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Named connections, with two clusters that accept only their own token."""
 
-from __future__ import annotations
-
 import io
 import json
 import pickle

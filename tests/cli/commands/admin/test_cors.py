@@ -1,7 +1,5 @@
 """``raftfs cluster cors``."""
 
-from __future__ import annotations
-
 from tests.cli.conftest import Raftfs
 
 

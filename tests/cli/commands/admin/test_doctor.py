@@ -1,7 +1,5 @@
 """``raftfs doctor`` against real clusters with injected faults, and its checks on synthetic status responses."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

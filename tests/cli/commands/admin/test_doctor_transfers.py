@@ -1,7 +1,5 @@
 """``raftfs doctor`` writes and reads back large data without leaving a trace, and names the servers that fail."""
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

@@ -1,7 +1,5 @@
 """``raftfs login`` and the other commands of single sign-on, and how clients find and renew their sessions."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

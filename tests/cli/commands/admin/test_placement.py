@@ -1,7 +1,5 @@
 """``raftfs cluster capacity`` and ``place``."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """``raftfs token revoke`` offers to revoke the token's shares."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """``raftfs bucket`` and ``raftfs history-policy``, and their settings in apply files."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The file commands against real servers. Each test uses its own directory, named after the test."""
 
-from __future__ import annotations
-
 import filecmp
 import json
 import os

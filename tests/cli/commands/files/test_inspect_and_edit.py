@@ -1,7 +1,5 @@
 """``find``, ``du``, ``diff`` and ``edit``, glob patterns, and the ``raftfs:`` prefix of store paths."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``raftfs lease`` with real child processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Commands that read an old revision of a directory, although the history has lost one of its files."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random

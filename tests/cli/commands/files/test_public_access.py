@@ -1,7 +1,5 @@
 """The commands that say whether something is public, and why."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """``raftfs retention``, and the locks that ``stat`` and ``history`` show."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """``raftfs lifecycle``, on clusters with default settings."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

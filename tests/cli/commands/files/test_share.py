@@ -1,7 +1,5 @@
 """``raftfs share``: creating, listing and revoking shares."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``raftfs sync`` and ``diff`` between a local directory and a store, and between two stores."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """``raftfs node check`` and ``raftfs frontend check``: accepted and rejected configurations, and exit codes."""
 
-from __future__ import annotations
-
 import json
 import re
 import uuid

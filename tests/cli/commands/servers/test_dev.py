@@ -1,7 +1,5 @@
 """``raftfs dev`` in the foreground, detached, and controlled from another process."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The options of ``raftfs mount``, which are checked before anything is mounted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

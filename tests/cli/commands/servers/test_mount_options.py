@@ -1,7 +1,5 @@
 """The ``-o`` options and ``--status`` of ``raftfs mount``, which need no cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """``raftfs serve`` as real processes: the first start, restarts, failures, and growth to three nodes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

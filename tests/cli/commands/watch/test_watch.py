@@ -1,7 +1,5 @@
 """``raftfs watch``: printing changes, running commands and posting to webhooks."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

@@ -10,8 +10,6 @@ Each version has a text of its own, and is alive until a user replaces or delete
 In the end, both folders and the store must become equal.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

@@ -1,7 +1,5 @@
 """A single-node store in this process, whose data directory can be copied and restored."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any, Self

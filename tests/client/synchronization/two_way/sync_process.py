@@ -4,8 +4,6 @@ Starting Python for each run would be too slow, so one process imports raftfs an
 of JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Modes, and the symbolic links that a mount has stored."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

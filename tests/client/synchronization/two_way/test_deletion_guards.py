@@ -1,7 +1,5 @@
 """An unmounted disk or a mass deletion stops a sync before it changes anything."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

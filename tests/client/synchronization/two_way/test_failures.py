@@ -1,7 +1,5 @@
 """Interrupted runs, files that fail, and files that a crash has emptied. ``system/client_faults`` cuts real power."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

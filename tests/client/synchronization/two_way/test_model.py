@@ -1,7 +1,5 @@
 """Runs a few seeds of the sync model, and checks that it detects injected bugs. Run ``model`` as a script for more."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

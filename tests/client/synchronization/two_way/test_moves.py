@@ -1,7 +1,5 @@
 """Renames are executed as renames, and deletions come last."""
 
-from __future__ import annotations
-
 import os
 import random
 

@@ -1,7 +1,5 @@
 """After a rollback of the store, ``sync_both`` deletes and overwrites nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

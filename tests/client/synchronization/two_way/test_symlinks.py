@@ -1,7 +1,5 @@
 """A sync that deletes files changes nothing through a symbolic link."""
 
-from __future__ import annotations
-
 import os
 from operator import attrgetter
 from pathlib import Path

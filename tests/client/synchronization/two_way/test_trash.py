@@ -1,7 +1,5 @@
 """The local trash, and the temporary files of interrupted runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

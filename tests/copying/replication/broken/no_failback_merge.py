@@ -1,7 +1,5 @@
 """A deliberately broken replicator that fails back without merging the old source's last changes."""
 
-from __future__ import annotations
-
 from raftfs.copying.replication.failback.merge import FailbackMerge
 from raftfs.fault_injection.overrides import override
 from raftfs_cli.main import main

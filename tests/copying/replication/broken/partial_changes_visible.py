@@ -1,7 +1,5 @@
 """A deliberately broken replicator that lets readers see the intermediate states of a multi-transaction step."""
 
-from __future__ import annotations
-
 from raftfs.copying.replication.target import Standby
 from raftfs.fault_injection.overrides import override
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """One machine with the plugin and the mounter, and a single-node cluster with TLS and access control."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A node without Kubernetes: the real plugin and mounter, and a client that calls them as the kubelet does."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Which access modes of the CSI specification give a pod a writable mount."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import InvalidRequest

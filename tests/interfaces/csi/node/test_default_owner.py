@@ -1,7 +1,5 @@
 """Which pods can write to the directories and files that other interfaces created in a volume."""
 
-from __future__ import annotations
-
 import stat
 from dataclasses import replace
 from pathlib import Path

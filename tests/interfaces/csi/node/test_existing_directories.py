@@ -1,7 +1,5 @@
 """Existing directories as volumes, with the real plugin and real mounts."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import replace

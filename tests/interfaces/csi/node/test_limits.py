@@ -1,7 +1,5 @@
 """What one volume can use of its node."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

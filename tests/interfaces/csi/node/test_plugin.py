@@ -1,7 +1,5 @@
 """The plugin over its socket, with real mounts: repeated, concurrent, reordered and invalid calls, and failures."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

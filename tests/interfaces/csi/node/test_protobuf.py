@@ -1,7 +1,5 @@
 """The wire format, against bytes that are written out by hand. `make test-kubernetes` checks it against the kubelet."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.interfaces.csi.node import messages

@@ -3,8 +3,6 @@
 The tests hold back the mount's watch, so that only the call itself can reveal the change.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import stat

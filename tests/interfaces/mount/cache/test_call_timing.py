@@ -1,7 +1,5 @@
 """The time for which a call waits for the mount is added to the time since it may have started, within bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S, THREADS_MAX, CallTimer, earliest_call_start_s

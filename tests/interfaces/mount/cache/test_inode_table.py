@@ -1,7 +1,5 @@
 """The inode table of a mount, without a store."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

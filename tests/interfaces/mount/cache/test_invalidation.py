@@ -1,7 +1,5 @@
 """Programs see current data even if the mount's watch disconnects, or its changes have been pruned."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

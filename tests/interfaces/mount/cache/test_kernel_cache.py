@@ -1,8 +1,6 @@
 """The kernel's cache of names and attributes must not affect programs that open files. Each test fills the
 cache just before a remote change, with a long cache time so that the race always occurs."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

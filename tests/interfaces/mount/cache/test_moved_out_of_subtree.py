@@ -1,7 +1,5 @@
 """A file that another client moves out of a mounted subtree still exists, so writes to it must not vanish."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How a mount shows a file that was overwritten through another interface."""
 
-from __future__ import annotations
-
 import os
 import stat
 

@@ -1,7 +1,5 @@
 """A mount that stays up while its store is restored to an earlier state."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 import signal

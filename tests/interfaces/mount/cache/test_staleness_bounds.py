@@ -1,7 +1,5 @@
 """The kernel caches closed files until the watch reports a change, but never for more than a second without contact."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Runs a mount behind a proxy that interferes with its watches and responses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """Changes reach the store while a program keeps its file open and never pauses."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

@@ -1,7 +1,5 @@
 """Limits on local copies and buffers: what is deleted, what never is, and what writers notice."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """Two machines that work on the same files see each other's changes, and no data is lost or mixed."""
 
-from __future__ import annotations
-
 import mmap
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Dirty extents, applied to their base version and to newer ones, compared with a model of raw bytes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A mount's memory is bounded for every access pattern, and no file can use up the share of the others."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

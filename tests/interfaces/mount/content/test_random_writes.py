@@ -1,7 +1,5 @@
 """Random changes to one file through two mounts and the client library, compared with a ``bytearray``."""
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import os

@@ -1,7 +1,5 @@
 """An open file stays readable when the history of its version expires, at little cost while it is unchanged."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import time

@@ -1,7 +1,5 @@
 """Reads return the right bytes for every access pattern, and random reads fetch little."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -154,7 +152,7 @@ async def test_span_falls_back_to_single_blocks_and_reports_errors(
 ) -> None:
     _, store, observed, data = long_file
 
-    def read_blocks(first: int, count: int) -> AsyncGenerator[memoryview, None]:
+    def read_blocks(first: int, count: int) -> AsyncGenerator[memoryview]:
         return store.read_blocks(observed, first * BLOCK_BYTES, (first + count) * BLOCK_BYTES, BLOCK_BYTES)
 
     span = BlockSpan(read_blocks, 1, 8)

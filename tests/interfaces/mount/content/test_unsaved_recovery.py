@@ -1,7 +1,5 @@
 """``raftfs mount status`` and ``raftfs mount save``, on the copies that real mounts leave after a quota's rejection."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """A mount with ``-o writeback``, observed through a second mount of the same store."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Runs a disk cache without a mount."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The disk cache returns the right bytes or a miss, whatever happens to its files, and stays within its limit."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

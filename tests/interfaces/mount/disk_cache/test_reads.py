@@ -1,7 +1,5 @@
 """Reads through the disk cache: what is cached, and that the store still decides who may read."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Directory operations through a mount."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

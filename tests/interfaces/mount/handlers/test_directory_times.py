@@ -1,7 +1,5 @@
 """A directory's mtime is the store's time of its last change of names, or the time that a program set afterwards."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

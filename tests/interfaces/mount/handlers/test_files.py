@@ -1,7 +1,5 @@
 """File operations through a mount: data that was closed or synced is immediately readable on every machine."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

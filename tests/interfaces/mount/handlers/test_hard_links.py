@@ -1,7 +1,5 @@
 """``-o link=copy``, tested with the ways in which programs use ``link``."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

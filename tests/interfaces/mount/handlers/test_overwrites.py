@@ -1,7 +1,5 @@
 """Opening a file with O_TRUNC and writing it makes a single version."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

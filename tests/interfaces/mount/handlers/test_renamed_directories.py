@@ -1,7 +1,5 @@
 """System calls in a directory that was just renamed: by its new path, by a descriptor and as the working directory."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator

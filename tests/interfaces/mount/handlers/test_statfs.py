@@ -1,7 +1,5 @@
 """What `df` shows for a mounted directory that has a quota."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

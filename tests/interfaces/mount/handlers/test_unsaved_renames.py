@@ -1,7 +1,5 @@
 """A rename or link never shows a file under its new name without the data that was written before."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import mmap

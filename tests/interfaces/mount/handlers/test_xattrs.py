@@ -1,7 +1,5 @@
 """Every ``user.`` attribute name that Linux allows is stored, without affecting other interfaces."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The names of the extended attributes that a mount provides."""
 
-from __future__ import annotations
-
 NAMES = [
     b"DosStream.Zone.Identifier:$DATA", b"dosstream.zone.identifier:$data", b"Case", b"case", b"a:b", b"a%3Ab", b"a:%",
     b"a:%25", b"xattr:a:b", b"s3:sums", b"mode", b"uid", b"mtime", b"inode", b"\xff", b"\xfe", b"%FF", b" a\r\nb ",

@@ -1,7 +1,5 @@
 """``flock`` on directories, which the kernel handles without notifying the mount."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

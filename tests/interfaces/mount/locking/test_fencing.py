@@ -1,7 +1,5 @@
 """Fencing of programs that have lost their locks, and the reporting of discarded writes."""
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os

@@ -1,7 +1,5 @@
 """Locks between programs on different machines."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

@@ -7,8 +7,6 @@ It starts its own cluster, whose frontend has two workers, and mounts that share
 with the operations that led to it. The exit status is the number of failed checks, at most 100.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -6,8 +6,6 @@
 - once the first program has closed the file, its machine can lock and write it again.
 """
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os

@@ -1,7 +1,5 @@
 """A disk cache for the mounts of a checker, whose files are corrupted while it runs."""
 
-from __future__ import annotations
-
 import os
 import random
 import threading

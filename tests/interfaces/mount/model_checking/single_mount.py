@@ -1,8 +1,6 @@
 """Runs the same random file operations on a mount and on a local disk; results and data must match. Meanwhile, a second
 mount changes modes and times."""
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import os

@@ -1,8 +1,6 @@
 """Runs a few seeds of the random checks; ``python -m tests.interfaces.mount.model_checking.checker`` runs more.
 Also tests that the checker accepts a correct file system and detects lost data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

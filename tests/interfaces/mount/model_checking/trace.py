@@ -1,7 +1,5 @@
 """A log of random file operations and their results, for diagnosing a mismatch."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

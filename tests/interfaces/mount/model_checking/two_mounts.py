@@ -12,8 +12,6 @@
 - remote changes to the mode, times or name do not affect the data.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

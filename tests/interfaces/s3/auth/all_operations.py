@@ -1,7 +1,5 @@
 """Calls every S3 operation with one key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

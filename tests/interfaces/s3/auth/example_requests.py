@@ -1,7 +1,5 @@
 """Builds requests for the signature checks, without a server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

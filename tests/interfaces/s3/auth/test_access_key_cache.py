@@ -1,7 +1,5 @@
 """How a gateway's cache refreshes and evicts access keys."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 

@@ -1,7 +1,5 @@
 """S3 keys whose ID and secret the user chose."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The gateway starts an operation on a key's last known grants. If they are outdated, that must have no effect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Presigned URLs and POST forms, as boto3 creates them with Signature Versions 2 and 4."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

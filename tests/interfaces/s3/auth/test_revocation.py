@@ -1,7 +1,5 @@
 """A revoked key is rejected from the next request on, with and without access control."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """No operation reveals or changes anything outside the prefix to which a key is limited."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.interfaces.s3.auth.all_operations import SECRET, call_all_operations

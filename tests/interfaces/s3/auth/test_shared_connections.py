@@ -1,7 +1,5 @@
 """All callers of a gateway share its connections, and each request still carries only its own caller's credentials."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Signature Version 4 for requests and chunked bodies, checked against the examples in the AWS reference."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Signature Version 2 in the Authorization header."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The holder of a presigned URL cannot make the gateway use anything other than what was signed."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Any

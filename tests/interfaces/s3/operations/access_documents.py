@@ -1,7 +1,5 @@
 """Builds bucket policies, and reads ACLs."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

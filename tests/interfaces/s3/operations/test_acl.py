@@ -1,7 +1,5 @@
 """Anonymous access: the ``public-read`` ACL and unsigned requests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import boto3

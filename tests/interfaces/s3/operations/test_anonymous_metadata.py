@@ -1,7 +1,5 @@
 """Whoever reads through public access gets an object's attributes, but no tags and no bucket settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Bucket policies that allow writes without credentials, as ``mc anonymous set upload`` and ``public`` create them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Policies with statements that grant nothing, as applications set them at startup."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The conditional headers of GetObjectAttributes, and repeated conditions in the policy of a POST form."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """An operation that reads before it writes does not undo what another client does in between."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

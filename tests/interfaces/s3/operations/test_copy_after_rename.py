@@ -1,7 +1,5 @@
 """Server-side copies use the bytes that a download returns, although a rename keeps the revision of a file."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Copies, completions and ETag conditions are single commands in data format 8, and act like the steps of format 7."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from datetime import timedelta

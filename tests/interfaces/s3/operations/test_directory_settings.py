@@ -1,7 +1,5 @@
 """A directory keeps its settings when its last object is deleted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

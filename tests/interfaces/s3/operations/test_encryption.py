@@ -1,7 +1,5 @@
 """Requests for server-side encryption, and the cluster setting ``encrypted_storage``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """MinIO's forced deletes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

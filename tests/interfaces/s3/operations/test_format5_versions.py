@@ -1,7 +1,5 @@
 """Versions on a cluster with data format 5, and their IDs after the switch to format 6."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Uploads with ``public-read`` by a key that may not publish."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

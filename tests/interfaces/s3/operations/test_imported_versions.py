@@ -1,7 +1,5 @@
 """Versions that were imported beneath and between others behave like any others for S3 clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

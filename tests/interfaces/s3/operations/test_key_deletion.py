@@ -1,7 +1,5 @@
 """Deletes leave no key that nobody has written, and look the same before and after the switch to data format 8."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

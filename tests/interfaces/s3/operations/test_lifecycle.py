@@ -1,7 +1,5 @@
 """A bucket's lifecycle configuration: its round trip, its validation, ``x-amz-expiration`` and its effect."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

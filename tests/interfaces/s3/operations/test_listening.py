@@ -1,7 +1,5 @@
 """MinIO's extension for listening to events."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """Object listings, compared with a model of the S3 reference."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """Object lock through boto3: bucket configuration, retention, legal holds, and what they forbid."""
 
-from __future__ import annotations
-
 import uuid
 from datetime import UTC, datetime, timedelta
 from typing import Any

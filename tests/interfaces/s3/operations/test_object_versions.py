@@ -1,7 +1,5 @@
 """Object versions through boto3: deleting versions and delete markers, and emptying a versioned bucket."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

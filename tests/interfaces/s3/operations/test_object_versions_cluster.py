@@ -1,7 +1,5 @@
 """Object versions on a three-node cluster, including leader failures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

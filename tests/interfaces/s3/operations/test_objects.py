@@ -1,7 +1,5 @@
 """Objects through boto3, and how other interfaces see them."""
 
-from __future__ import annotations
-
 import io
 import os
 from typing import Any

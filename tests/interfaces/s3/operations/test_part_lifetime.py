@@ -1,7 +1,5 @@
 """An acknowledged part keeps its data until its multipart upload ends, and nothing of the upload remains afterwards."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

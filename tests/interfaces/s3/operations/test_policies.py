@@ -1,7 +1,5 @@
 """Bucket policies, their interplay with ACLs and shares, and the cluster's default CORS origins."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import partial

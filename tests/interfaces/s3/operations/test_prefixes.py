@@ -1,7 +1,5 @@
 """Prefixes and markers are compared byte for byte, and keys are not normalized except for one leading slash."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The public access block, and public versions in the HTTP API."""
 
-from __future__ import annotations
-
 import io
 import json
 import zipfile

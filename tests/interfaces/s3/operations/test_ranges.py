@@ -1,7 +1,5 @@
 """Byte ranges, part numbers and their conditions."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The nodes resolve version IDs and find delete markers within the read itself."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

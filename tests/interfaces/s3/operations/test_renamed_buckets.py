@@ -1,7 +1,5 @@
 """A bucket that gets the name of a renamed one has nothing of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

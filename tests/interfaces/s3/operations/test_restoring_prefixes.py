@@ -1,7 +1,5 @@
 """A directory that was deleted entry by entry is restored as it was before that began."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Iterable

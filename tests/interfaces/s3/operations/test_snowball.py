@@ -1,7 +1,5 @@
 """MinIO's snowball uploads, and its listings with metadata."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import io

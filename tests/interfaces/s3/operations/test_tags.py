@@ -1,7 +1,5 @@
 """Tag and metadata changes apply to the existing version: they create no new one and keep its date."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Unsupported bucket settings, which many programs read at startup."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A bucket's quota bounds its unfinished multipart uploads."""
 
-from __future__ import annotations
-
 import io
 import os
 from typing import Any

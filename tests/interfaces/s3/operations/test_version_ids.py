@@ -1,7 +1,5 @@
 """Stored version IDs and kept versions, through boto3 and the library."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

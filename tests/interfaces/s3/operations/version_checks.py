@@ -1,7 +1,5 @@
 """Checks of object versions that run both on one node and on a cluster."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import Any
@@ -88,7 +86,7 @@ def run_random_workload(s3: Any, bucket: str, seed: int, count: int) -> dict[str
                 ids[s3.delete_object(Bucket=bucket, Key="k")["VersionId"]] = True
             else:
                 ids[put(s3, bucket, f"{seed}")[0]] = True
-        except (ClientError, HTTPClientError):
+        except ClientError, HTTPClientError:
             continue
     return ids
 

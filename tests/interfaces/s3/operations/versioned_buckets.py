@@ -1,7 +1,5 @@
 """Enables versioning, and writes, reads and lists the versions of objects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

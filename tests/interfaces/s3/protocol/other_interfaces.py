@@ -1,7 +1,5 @@
 """Reaches the S3 gateway's files through WebDAV and plain HTTP."""
 
-from __future__ import annotations
-
 import http.client
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Checksums: standard check values, incremental updates, and combination from parts."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """No content type or declared encoding makes an interface fail with an internal error."""
 
-from __future__ import annotations
-
 import encodings
 import json
 import pkgutil

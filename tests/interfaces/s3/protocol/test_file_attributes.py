@@ -1,7 +1,5 @@
 """Every interface handles file attributes as docs/reference/attributes.md specifies."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import os

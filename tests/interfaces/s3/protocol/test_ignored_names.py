@@ -1,7 +1,5 @@
 """Ignored names have no effect and are logged once."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The URL of a new object has the scheme that the client has used."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """S3 clients can use files to which a mount has given extended attributes of any name."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.interfaces.mount.handlers import xattrs

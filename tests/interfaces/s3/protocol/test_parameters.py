@@ -1,7 +1,5 @@
 """Every header, parameter and XML element in botocore's S3 model is supported, rejected by name or ignored."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

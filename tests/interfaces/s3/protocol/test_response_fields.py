@@ -1,7 +1,5 @@
 """Every response has all fields of botocore's S3 model, except those of unsupported features."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zlib

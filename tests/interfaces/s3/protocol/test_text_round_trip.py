@@ -1,7 +1,5 @@
 """User-supplied text is returned exactly as sent: keys, metadata, tags, headers, prefixes and form fields."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.client

@@ -1,7 +1,5 @@
 """Unusual requests that the API reference allows and that SDKs send."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zlib

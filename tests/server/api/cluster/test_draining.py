@@ -1,7 +1,5 @@
 """Draining and removing a member over HTTP while each chunk is on only some of the members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Cluster capacity, and planning and changing the placement."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """PATCH with Raftfs-Append appends atomically and exactly once."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -1,7 +1,5 @@
 """Downloading several files as one streamed ZIP file."""
 
-from __future__ import annotations
-
 import io
 import random
 import zipfile

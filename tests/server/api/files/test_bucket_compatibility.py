@@ -1,7 +1,5 @@
 """Bucket settings on a cluster with data format 5, and from the S3 gateways of earlier releases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Buckets and history policies over HTTP and through the client library."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Files and directories through the API: JSON bodies, headers and content."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Old versions, undelete, snapshots and retention over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A write with Raftfs-In-Place keeps the file's identity, and is an ordinary write before data format 6."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Leases over HTTP, and writes that are fenced by a lease."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lifecycle rules through the HTTP API and the client library."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

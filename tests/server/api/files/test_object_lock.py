@@ -1,7 +1,5 @@
 """Object lock over HTTP and through the client library."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Listing quotas over HTTP and through the client library."""
 
-from __future__ import annotations
-
 from raftfs import AsyncClient
 from tests.server.api.calls import ApiDriver
 

@@ -1,7 +1,5 @@
 """A slow ZIP download pins its revision, and cannot lock out other downloads."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import zipfile

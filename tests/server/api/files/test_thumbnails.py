@@ -1,7 +1,5 @@
 """Thumbnails of images in all supported formats, and errors for other files."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import struct

@@ -1,7 +1,5 @@
 """``POST /v1/transactions``: every kind of operation, and errors that identify the failing one."""
 
-from __future__ import annotations
-
 import codecs
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Listing and undoing the changes of one author."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Undoing what an author did to buckets, to public flags and through lifecycle rules."""
 
-from __future__ import annotations
-
 from raftfs import Transaction
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.lifecycle import LifecycleRule

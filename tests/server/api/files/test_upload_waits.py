@@ -1,7 +1,5 @@
 """A node's metrics name the limit that holds up its uploads."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

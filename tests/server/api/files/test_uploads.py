@@ -1,7 +1,5 @@
 """Conformance to tus 1.0 (https://tus.io/protocols/resumable-upload), and resumed PUTs."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

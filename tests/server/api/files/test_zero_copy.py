@@ -1,7 +1,5 @@
 """Sending chunks from a buffer (verified on every read), or through the kernel (verified once)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

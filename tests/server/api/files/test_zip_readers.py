@@ -1,7 +1,5 @@
 """Third-party programs can unpack the ZIP files, including from a stream."""
 
-from __future__ import annotations
-
 import io
 import os
 import random

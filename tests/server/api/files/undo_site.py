@@ -1,7 +1,5 @@
 """A cluster with several authors, whose changes the tests undo."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Conditional requests: the matrix of RFC 9110, section 13."""
 
-from __future__ import annotations
-
 import re
 from email.utils import formatdate
 from itertools import product

@@ -1,7 +1,5 @@
 """Byte ranges, checked against Python slicing."""
 
-from __future__ import annotations
-
 import os
 
 import pytest
@@ -51,7 +49,7 @@ def test_arbitrary_range_header_is_rejected_or_stays_in_bounds(text: str) -> Non
     for header in (text, f"bytes={text}"):
         try:
             part = parse_range(header, 10)
-        except (InvalidRequest, RangeNotSatisfiable):
+        except InvalidRequest, RangeNotSatisfiable:
             continue
         assert part is None or 0 <= part[0] < part[1] <= 10
 

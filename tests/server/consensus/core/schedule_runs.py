@@ -1,7 +1,5 @@
 """Selects the seeds of random schedules, and runs one."""
 
-from __future__ import annotations
-
 import logging
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """A leadership transfer pauses writes as briefly as possible, and not at all while the successor is not ready."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from random import Random

@@ -4,8 +4,6 @@ Each name stands for one data directory and joins at most once, which the roster
 removed node keeps running with its old state.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A leader whose entries do not commit accepts only so many writes, and keeps most of them out of its log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -5,8 +5,6 @@ A failure names its seed. For more seeds, run:
     RAFTFS_SCHEDULES=1000-3000 pytest -m "" tests/server/consensus/core/test_random_schedules.py
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -83,6 +81,6 @@ def test_schedules_detect_a_missing_rule(options: dict[str, Any]) -> None:
     for seed in range(400):
         try:
             run_raftfs_schedule(seed, converge=False, **options)  # faulty nodes may exchange messages forever
-        except (Violation, SafetyViolation, CorruptData):
+        except Violation, SafetyViolation, CorruptData:
             return
     pytest.fail("no schedule needed the rule")

@@ -1,7 +1,5 @@
 """Rule 1: no entry or vote is acknowledged or counted before it is durable on this node."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import signal

@@ -1,7 +1,5 @@
 """Terms and votes are written in the background. Nothing depends on them before that, and elections still finish."""
 
-from __future__ import annotations
-
 import math
 import random
 from functools import partial

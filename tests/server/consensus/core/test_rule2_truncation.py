@@ -1,7 +1,5 @@
 """Rule 2: a follower truncates only conflicting entries, never matching or committed ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.consensus import messages as m

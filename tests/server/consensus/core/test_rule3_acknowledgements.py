@@ -1,7 +1,5 @@
 """Rule 3: acknowledgements carry the term and the verified index; stale ones are dropped."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftfs.fault_injection.simulation.planted.catalog import CountsStaleAcks

@@ -1,7 +1,5 @@
 """Rules 5 and 6: raftfs uses pre-vote, keeps a live leader and quickly replaces a dead one. PySyncObj does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.consensus import messages as m

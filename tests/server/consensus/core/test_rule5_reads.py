@@ -1,7 +1,5 @@
 """Rule 5 and the read barrier: a leader that has lost its quorum steps down and serves no stale reads."""
 
-from __future__ import annotations
-
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 

@@ -1,7 +1,5 @@
 """Rule 7: every proposal gets a correct result: applied, rejected, or an unknown outcome at its deadline."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

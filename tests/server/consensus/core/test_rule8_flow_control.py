@@ -1,7 +1,5 @@
 """Rule 8: bounded bytes in flight to each follower, no quadratic resending, no unbounded queue."""
 
-from __future__ import annotations
-
 from pysyncobj import FAIL_REASON
 
 from raftfs.limits import (

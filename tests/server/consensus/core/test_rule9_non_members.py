@@ -1,7 +1,5 @@
 """Rule 9: nothing is unpickled from the network or the disk, and only members' messages are accepted."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import pickle

@@ -1,7 +1,5 @@
 """A follower is told to fetch a state snapshot if and only if its log ends before the leader's log starts."""
 
-from __future__ import annotations
-
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import RaftHooks
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory

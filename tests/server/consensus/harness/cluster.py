@@ -3,8 +3,6 @@
 A node acts only when the test delivers a message to it, ticks it, or proposes through it.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Any

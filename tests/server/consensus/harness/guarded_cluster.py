@@ -4,8 +4,6 @@ The schedule drives what ``consensus.member`` does with threads and an event loo
 disk writes (:meth:`GuardedCluster.disk_step`), and crashes in the middle of a write.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Callable, Iterable

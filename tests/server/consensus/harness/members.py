@@ -1,7 +1,5 @@
 """Complete members (event loop, threads, journal on disk) that communicate in-process instead of over sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Sequence

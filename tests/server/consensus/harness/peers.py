@@ -1,7 +1,5 @@
 """Builds configurations, and observes and calls real peer ports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

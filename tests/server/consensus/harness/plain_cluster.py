@@ -3,8 +3,6 @@
 Only PySyncObj's clock and random numbers are replaced while a cluster exists.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import random

@@ -4,8 +4,6 @@ Messages arrive in order and are lost only when a connection breaks. Nodes crash
 clocks jump. Finally all faults are healed, and the cluster must converge with every guarantee intact.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

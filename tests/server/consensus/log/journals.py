@@ -1,7 +1,5 @@
 """Opens, fills and reads journals."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.consensus.log import segments

@@ -1,7 +1,5 @@
 """Segments that contain erased data are deleted, however short the log is."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

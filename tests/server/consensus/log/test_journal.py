@@ -1,7 +1,5 @@
 """The journal keeps durable entries, truncates torn writes and rejects corruption."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

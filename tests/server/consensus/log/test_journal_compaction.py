@@ -1,7 +1,5 @@
 """The log is compacted by whole segments or reset by a state snapshot. A crash at any point leaves a valid log."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """A log of a million small entries stays within the tail cache's memory limit, both when written and when loaded. Each
 case runs in a separate process, so that its peak memory can be measured."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

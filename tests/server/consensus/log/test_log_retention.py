@@ -1,7 +1,5 @@
 """Compaction is deferred while a state snapshot needs the log, and while there is no space for a checkpoint."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.consensus.interfaces import LogSizeLimits

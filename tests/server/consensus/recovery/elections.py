@@ -1,7 +1,5 @@
 """Runs an election step by step."""
 
-from __future__ import annotations
-
 from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 

@@ -1,7 +1,5 @@
 """The evidence that lets a replacement proceed without a member's chunks: an empty node at its address."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.server.consensus.harness.peers import RecordingPeer, make_configuration

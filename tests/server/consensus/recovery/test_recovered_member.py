@@ -3,8 +3,6 @@
 The former peers are a majority of the old cluster and may continue as that cluster, so no message may pass either way.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 For more seeds, run ``RAFTFS_SCHEDULES=1000-3000 pytest -m "" tests/server/consensus/recovery/test_rejoin.py``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A member on an older copy of its data directory is detected, and counts only after it has caught up."""
 
-from __future__ import annotations
-
 import copy
 import shutil
 from collections.abc import Callable, Iterator

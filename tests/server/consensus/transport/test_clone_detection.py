@@ -1,7 +1,5 @@
 """Cloned data directories and outdated configurations, over real sockets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """Compatibility between the releases of two members."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

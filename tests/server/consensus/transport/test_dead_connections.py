@@ -1,7 +1,5 @@
 """Half-open connections to the peer port, as a machine that loses power leaves them behind."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec
@@ -20,7 +18,7 @@ async def handshake(port: int) -> tuple[PeerWelcome | None, asyncio.StreamWriter
     try:
         length = int.from_bytes(await reader.readexactly(4), "big")
         return msgspec.msgpack.decode(await reader.readexactly(length), type=PeerWelcome), writer
-    except (asyncio.IncompleteReadError, ConnectionResetError):
+    except asyncio.IncompleteReadError, ConnectionResetError:
         return None, writer
 
 

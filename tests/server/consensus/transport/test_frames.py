@@ -1,7 +1,5 @@
 """Frames of any length arrive intact, however the byte stream is split."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

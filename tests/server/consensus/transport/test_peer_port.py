@@ -1,7 +1,5 @@
 """The peer port over real sockets: members are accepted, and all other connections are closed without effect."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """The roster decides which data directory is admitted under which name, and when an empty node may vote."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, Roster, decode_configuration

@@ -1,7 +1,5 @@
 """The peer port over a slow link."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """A chunk store that counts its accesses to the disk."""
 
-from __future__ import annotations
-
 from raftfs.server.chunks import ChunkStore
 
 

@@ -1,7 +1,5 @@
 """Writes with ``ack="all"`` that reference chunks which a member missed while it was offline."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable, Callable
 

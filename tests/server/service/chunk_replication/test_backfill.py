@@ -1,7 +1,5 @@
 """The cost of backfill: batches, bounded memory, and the cursor that spares a restart the comparison of all files."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

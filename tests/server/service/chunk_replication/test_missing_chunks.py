@@ -1,7 +1,5 @@
 """A node's count of missing chunks. A count of 0 guarantees that all chunks are present."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

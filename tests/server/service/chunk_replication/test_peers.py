@@ -5,8 +5,6 @@ messages are indented. Rates are in MB/s. To record the current decisions, run
 ``python -m tests.server.service.chunk_replication.test_peers``.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

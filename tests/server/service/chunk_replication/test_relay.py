@@ -1,7 +1,5 @@
 """The acknowledgements of a member of a relay chain."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import DigestMismatch, InvalidRequest, Unavailable

@@ -1,7 +1,5 @@
 """Which members receive a new chunk, and when the write quorum is reached."""
 
-from __future__ import annotations
-
 from raftfs.server.consensus import Configuration
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.state.commands import Placement

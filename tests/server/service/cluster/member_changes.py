@@ -1,7 +1,5 @@
 """Prepares membership changes, and reads why one is rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Recovery from a wrong clock: age-based expiry is paused, and the state's time is set back."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

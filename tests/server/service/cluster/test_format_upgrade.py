@@ -1,7 +1,5 @@
 """When the leader upgrades the data format, and which requests are rejected until then."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import AsyncIterator

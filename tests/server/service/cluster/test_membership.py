@@ -1,7 +1,5 @@
 """Membership changes on an in-memory cluster: which requests are rejected, and which conditions they wait for."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from pathlib import Path

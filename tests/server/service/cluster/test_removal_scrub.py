@@ -1,7 +1,5 @@
 """A member does not leave with the last intact replica, although the others have files of the right length."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

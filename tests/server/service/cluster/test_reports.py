@@ -1,7 +1,5 @@
 """A node's status reports match the models with which clients parse them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

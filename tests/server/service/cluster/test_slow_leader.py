@@ -1,7 +1,5 @@
 """The leadership moves for a lasting difference between the members' disks, and for nothing less."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A scheduled snapshot is reported as overdue until the leader has created it."""
 
-from __future__ import annotations
-
 from raftfs.server.service.cluster.snapshot_scheduler import create_snapshot_if_due
 from raftfs.server.state.commands import SetSettings
 from raftfs.server.state.files.snapshots import load_snapshots

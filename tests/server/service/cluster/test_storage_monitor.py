@@ -1,7 +1,5 @@
 """A member whose chunk or pack writes fail or stall reports why and gives up the leadership; a slow one does not."""
 
-from __future__ import annotations
-
 import errno
 import math
 import random

@@ -1,7 +1,5 @@
 """Who leads next: one ranking for every reason to transfer the leadership."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

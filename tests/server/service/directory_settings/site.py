@@ -1,7 +1,5 @@
 """A cluster whose directories have settings of every kind, and a log that takes its time to commit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator

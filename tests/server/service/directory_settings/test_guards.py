@@ -1,7 +1,5 @@
 """What the leader rejects so that quotas and history policies stay in effect, and what it still allows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 Random commands pass the leader's checks and the real state machine, alone, in transactions and concurrently.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,8 +1,6 @@
 """Forgotten bytes are erased from every file of every member, wherever they were stored. The Raft log is in memory
 here; tests/system/operations/test_erasure.py covers it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

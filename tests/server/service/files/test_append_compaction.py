@@ -1,7 +1,5 @@
 """Small appends are compacted into a chunk once there are enough of them."""
 
-from __future__ import annotations
-
 import os
 
 from blake3 import blake3

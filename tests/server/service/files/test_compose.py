@@ -1,7 +1,5 @@
 """Files composed from parts of other files must equal the concatenation of those parts."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

@@ -1,7 +1,5 @@
 """Since format 8, the log carries a file of up to 65,535 bytes."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Lock requests for a delegated file wait for the recall, which the delegate can see on every node."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Long reads work in bounded steps, stop when cancelled, and protect their revision from pruning."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

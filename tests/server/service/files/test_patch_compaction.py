@@ -1,7 +1,5 @@
 """Small overwrites are stored as patches, which are compacted into chunks when they accumulate or age."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

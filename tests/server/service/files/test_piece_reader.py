@@ -1,7 +1,5 @@
 """A download does not wait without a limit for a disk that hangs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Concurrent writes of one small chunk share a push, and each still has the outcome that it would have had alone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A quota bounds the unfinished uploads below its directory, and rejects none that are needed to fill it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Range reads that are verified by block checksums: what they read, and what corruption does to them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Reads: consistency levels, and correct data despite missing, corrupt or replaced chunks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

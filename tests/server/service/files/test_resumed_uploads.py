@@ -1,7 +1,5 @@
 """Uploads that span several requests: resumed puts, and planned uploads that are created, appended to and committed."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """A file of one chunk is written with one transfer and one log entry."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Slow uploads and downloads hold none of a node's shared memory, and transfer the right bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

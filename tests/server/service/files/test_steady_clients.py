@@ -1,7 +1,5 @@
 """Uploads of a few MB/s stay in memory, within its bounds and without delaying fast ones. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Transactions on the leader: staged uploads, retries and rejections."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """No schedule of uploads deadlocks the leader's memory and window, exceeds them, or leaks them. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """The order and number of the large chunks that a leader admits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Watches share their reads of the change events."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.support.three_services import FakeCluster

@@ -1,7 +1,5 @@
 """Writes of small and large files, and every way in which they can be interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -3,8 +3,6 @@
 The state machine, the chunk store and the collector are real. An unfinished upload stands for any reference.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import random

@@ -1,7 +1,5 @@
 """Unreferenced chunks are deleted, except those that an upload has just stored or that a client is still reading."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

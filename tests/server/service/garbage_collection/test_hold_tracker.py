@@ -1,7 +1,5 @@
 """A hold outlives the loss of its own node or of the leader, and nothing else."""
 
-from __future__ import annotations
-
 from raftfs.limits import HOLD_GRACE_S
 from raftfs.server.service.garbage_collection.hold_tracker import HoldTracker, NodeProcess, Sighting
 from raftfs.server.state.commands import ReadHold

@@ -1,7 +1,5 @@
 """The leader's passes of lifecycle rules, on three services with a manual clock."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The garbage collector follows its rules in random histories, and the same histories detect each omitted rule."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from pathlib import Path

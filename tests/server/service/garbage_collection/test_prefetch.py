@@ -1,7 +1,5 @@
 """A prefetch can take a minute. What happens meanwhile still stops a deletion, and the prefetch counts for nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """The work of a collection depends on the changes since the last one, not on the number of stored chunks."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A full member that cannot apply the log deletes only what the leader has not needed for a whole grace period."""
 
-from __future__ import annotations
-
 from raftfs import limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state.commands import Remove, SetSettings

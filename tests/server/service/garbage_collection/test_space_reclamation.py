@@ -1,7 +1,5 @@
 """Each member reclaims space as it needs to, even when it can no longer apply the log."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Removing members under a placement table: other members must first take over their chunks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

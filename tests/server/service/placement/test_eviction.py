@@ -1,7 +1,5 @@
 """Eviction of surplus replicas."""
 
-from __future__ import annotations
-
 import os
 from itertools import count, islice
 from pathlib import Path

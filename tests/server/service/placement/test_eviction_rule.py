@@ -1,8 +1,6 @@
 """The eviction rule, checked against a small model: one chunk, five members, changing placement tables, members that
 lag, crash or lose their disk, and the chunk store's record of pending evictions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

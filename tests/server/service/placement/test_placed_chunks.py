@@ -1,7 +1,5 @@
 """Reads and writes under a placement table, with five members and a replication factor of 3."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterable

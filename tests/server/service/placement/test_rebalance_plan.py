@@ -1,7 +1,5 @@
 """Rebalancing plans for many disk sizes and previous placement tables."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Backfill under a placement table: which chunks a node scans for, fetches and reports as missing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.service.cluster.status import NodeStatus

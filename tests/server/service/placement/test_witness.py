@@ -1,7 +1,5 @@
 """Two data nodes and a witness: the designation, outages, a full witness, replacement and leadership."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Corrupts the packs of members, and scrubs them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from tests.support.three_services import FakeCluster, until

@@ -1,7 +1,5 @@
 """Builds the journal of a member that takes part in a state transfer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.server.consensus import Journal

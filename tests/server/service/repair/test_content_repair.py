@@ -1,8 +1,6 @@
 """Corrupt small contents are repaired from a peer by whichever operation finds them. A content without an intact
 replica makes only its own files unreadable."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

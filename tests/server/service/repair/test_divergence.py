@@ -1,8 +1,6 @@
 """Divergence detection: a member whose state differs from a majority's fetches that state, and no other member
 stops."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

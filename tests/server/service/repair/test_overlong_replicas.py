@@ -1,7 +1,5 @@
 """A replica with the right data and surplus bytes is repaired wherever it is found, even if it is the last one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

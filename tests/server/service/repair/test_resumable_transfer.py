@@ -1,7 +1,5 @@
 """A state transfer resumes where it was interrupted, and the members retain their logs until it is complete."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

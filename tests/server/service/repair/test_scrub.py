@@ -1,8 +1,6 @@
 """The scrub finds, reports and repairs corruption before clients see it, and tells it apart from resource
 exhaustion."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

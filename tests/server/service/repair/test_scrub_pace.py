@@ -1,7 +1,5 @@
 """A scrub finishes within its period at any size, and otherwise reads as slowly as an idle node should."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """Creating a state snapshot may take longer than any request timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

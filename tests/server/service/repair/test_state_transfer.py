@@ -1,8 +1,6 @@
 """Installing a state snapshot: the next start completes any step that a crash interrupted, and no newer data is
 lost."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

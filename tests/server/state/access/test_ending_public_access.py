@@ -1,7 +1,5 @@
 """Moves, deletions and restores end public access, and nothing but a request to publish brings it back."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

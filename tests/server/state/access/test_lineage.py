@@ -1,7 +1,5 @@
 """The creators of credentials, their bounds, revocation with descendants, and dependent keys."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from functools import partial

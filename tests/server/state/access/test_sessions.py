@@ -1,7 +1,5 @@
 """Bindings, sessions and personal keys in the state machine."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from functools import partial

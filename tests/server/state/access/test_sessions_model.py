@@ -1,7 +1,5 @@
 """Random sign-ins, keys and revocations against a model that knows each token's permissions as a set."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from pathlib import Path

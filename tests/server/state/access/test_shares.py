@@ -1,7 +1,5 @@
 """Shares in the state machine: which paths they expose, and when they end."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tokens are part of the state, and a command is applied only while its token is valid."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """The placement table, which assigns chunks to members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

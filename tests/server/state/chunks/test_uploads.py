@@ -1,7 +1,5 @@
 """Uploads and chunk reference counts."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """The commands of erasure remove the bytes of forgotten versions, and no others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

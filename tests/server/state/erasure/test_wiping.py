@@ -1,7 +1,5 @@
 """Wiping removes deleted bytes from the database, its write-ahead log and the packs, and leaves live data intact."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import shutil

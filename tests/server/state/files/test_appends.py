@@ -1,7 +1,5 @@
 """Appends: rejections, sharing of data between versions, and compaction of small appends."""
 
-from __future__ import annotations
-
 import pytest
 from blake3 import blake3
 

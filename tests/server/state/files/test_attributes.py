@@ -1,7 +1,5 @@
 """Which file attributes the state machine preserves or drops when contents change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Creating directories, committing files, removing entries and setting metadata: effects and rejections."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Quotas: rejections and the cost of accounting. ``test_model`` checks that the counts are exact."""
 
-from __future__ import annotations
-
 from raftfs import limits
 from raftfs.server.state.commands import (
     Append,

@@ -1,7 +1,5 @@
 """Rename and copy: effects and rejections."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.state.commands import (

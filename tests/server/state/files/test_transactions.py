@@ -1,7 +1,5 @@
 """Transactions are atomic, and no revision exposes part of one."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

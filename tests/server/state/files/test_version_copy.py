@@ -1,7 +1,5 @@
 """``CopyVersion``, ``CompleteMultipart`` and S3's conditions."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.common.buckets import BucketConfiguration, PublicAccessBlock

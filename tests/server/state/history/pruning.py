@@ -1,7 +1,5 @@
 """Prunes all history that is due."""
 
-from __future__ import annotations
-
 from raftfs.server.state.commands import Code, Prune
 from raftfs.server.state.reads.housekeeping import needs_pruning
 from tests.server.state.driver import Driver

@@ -1,7 +1,5 @@
 """Authors in the state machine. ``AuthorshipChecker`` covers all commands, in the reference model and the simulator."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pruning stops within a revision, and misses none of its rows when other commands come between the steps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forgetting versions and removals: the resulting history, what is restored, and when the data is deleted."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Where the deletion of a directory that was emptied first begins."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """History, undelete, snapshots and retention, one rule at a time."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Scheduled and locked snapshots in the state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Searches that skip or pause give the same results as those that read everything at once."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from pathlib import Path

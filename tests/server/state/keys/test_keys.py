@@ -1,7 +1,5 @@
 """The commands for S3 keys: implicit directories, a result for each key, and the same history as their steps."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Leases: despite clock steps and suspended clients, only the latest holder of a lease can write under it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Byte-range locks: one writer or many readers, for as long as their lease lasts."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A state machine with a directory that has object lock, and the steps that the tests of object lock share."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The rules of object lock, one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Whatever commands and clock steps follow, a locked version is listed and reads as it was written until its end."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Creates uploads and files from given chunks."""
 
-from __future__ import annotations
-
 from raftfs.server.state.commands import ChunkRef, CommitFile, UploadBegin, UploadChunk
 from tests.server.state.driver import Driver
 

@@ -1,7 +1,5 @@
 """The reverse lookup from chunks to the files that use them, across renames, overwrites, copies and deletions."""
 
-from __future__ import annotations
-
 from raftfs.server.state import ChunkUse
 from raftfs.server.state.commands import (
     ChunkRef,

@@ -3,8 +3,6 @@
 ``test_model`` checks completeness, by maintaining mirrors of the tree from events alone.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The export lists the tree at one revision with each file's chunks, in pages that neither skip nor repeat anything."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Listings in S3 key order, compared with sorting the keys directly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """In a directory of 200,000 entries, every page costs the same work and memory as the first."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Listings and exports of a revision from which some entries were pruned."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.errors import Pruned

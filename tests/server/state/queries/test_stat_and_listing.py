@@ -1,7 +1,5 @@
 """Stat and open at current and old revisions, and listings: pagination, order, cursors and globs."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs import limits

@@ -1,8 +1,6 @@
 """Model-based testing: the state machine and a dict-based model get the same random commands. Results, paths and
 revisions must all agree, and pruning must retain exactly what is required."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

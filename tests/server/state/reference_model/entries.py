@@ -1,7 +1,5 @@
 """The data types and helpers of the namespace model."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftfs.server.state.commands import ChunkRef, Code

@@ -1,7 +1,5 @@
 """A mirror of a subtree that is built from events alone, so that it exposes any missing or duplicate event."""
 
-from __future__ import annotations
-
 from raftfs.errors import Pruned
 from raftfs.server.state import Change, Event, Reader, changes_seen_under_prefix
 from raftfs.server.state.reads.entries import stat_path

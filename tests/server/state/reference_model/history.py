@@ -1,16 +1,12 @@
 """The expected history of a path, derived from the model's copy of every revision."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftfs.server.state.commands import Code, Forget
 from tests.server.state.reference_model.entries import Expected, ModelEntry, ModelRejection, Names, check_quota, split
-
-if TYPE_CHECKING:
-    from tests.server.state.reference_model.namespace import Model
+lazy from tests.server.state.reference_model.namespace import Model
 
 
 class HistoryItem(NamedTuple):

@@ -1,16 +1,10 @@
 """The expected effects of the commands for S3 keys, in buckets without versioning."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code
 from tests.server.state.reference_model.entries import Expected, ModelRejection, Names, split
 from tests.server.state.reference_model.lifecycle import in_effect, is_disposable
-
-if TYPE_CHECKING:
-    from tests.server.state.reference_model.namespace import Model
+lazy from tests.server.state.reference_model.namespace import Model
 
 
 def require_bucket(model: Model, names: Names) -> None:

@@ -1,18 +1,14 @@
 """The expected effects of lifecycle rules, derived from the model's copy of every revision. A directory has at most one
 rule here, with a prefix and ages that are not whole days."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftfs.limits import HISTORY_AGE_S_DEFAULT
 from raftfs.server.state.commands import Code, Expire, Remove, SetLifecycle
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from tests.server.state.reference_model.entries import Expected, ModelEntry, ModelRejection, Names, split
 from tests.server.state.reference_model.history import was_removed_as
-
-if TYPE_CHECKING:
-    from tests.server.state.reference_model.namespace import Model
+lazy from tests.server.state.reference_model.namespace import Model
 
 
 class ModelLifecycle(NamedTuple):

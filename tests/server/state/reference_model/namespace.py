@@ -6,8 +6,6 @@ only the commands and result codes with the state machine.
 The model never prunes. ``oldest`` and ``whole`` are read from the machine, and ``retention`` checks them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -1,11 +1,8 @@
 """Long random runs of the state machine and its model: files are created, changed, moved, removed and restored while
 history is pruned. They reach deeper states than hypothesis, which finds the simple and the unanticipated cases."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from raftfs.server.state.commands import (
     Append,
@@ -35,8 +32,6 @@ from raftfs.server.state.lifecycle_records import LifecycleRule
 from tests.server.state.reference_model.comparison import Comparison, joined_path
 
 STEPS = 150
-
-T = TypeVar("T")
 
 
 def random_path(rng: random.Random) -> str:
@@ -114,7 +109,7 @@ def change_keys(run: Comparison, rng: random.Random) -> None:
     )
 
 
-def draw_weighted(makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
+def draw_weighted[T](makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
     (make,) = rng.choices([make for _, make in makers], [weight for weight, _ in makers])
     return make()
 

@@ -1,7 +1,5 @@
 """Checks the result of pruning directly in the tables, against an independent statement of the rules."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftfs.fault_injection.simulation.checks.tables import check_tables

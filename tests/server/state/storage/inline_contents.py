@@ -1,7 +1,5 @@
 """A state machine that stores file contents in its database instead of packs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION

@@ -1,7 +1,5 @@
 """A view shows exactly one commit of a database that is being written, or says that it no longer can."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

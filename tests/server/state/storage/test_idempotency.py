@@ -1,7 +1,5 @@
 """Idempotency keys: a retry gets the original result, regardless of what happened since."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

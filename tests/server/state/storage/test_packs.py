@@ -1,7 +1,5 @@
 """Small contents in packs: they read like contents in rows, survive power failures and full disks, and free space."""
 
-from __future__ import annotations
-
 import random
 import resource
 import shutil

@@ -4,8 +4,6 @@ Opening the corrupt state must either fail with an error that names the file, or
 entry, from which the Raft log can catch up.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

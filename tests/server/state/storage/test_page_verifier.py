@@ -1,7 +1,5 @@
 """Corruption of the database or its WAL while the state is open: no query or entry may use a corrupt page."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from collections.abc import Iterator

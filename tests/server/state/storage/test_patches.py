@@ -1,7 +1,5 @@
 """Patches and their compaction, compared with ordinary byte strings under arbitrary other changes to the files."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

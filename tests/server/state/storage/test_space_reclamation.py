@@ -1,7 +1,5 @@
 """Reclaiming space needs almost no free space: small and tiny files on a real file system that is full."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from collections.abc import Callable, Iterator

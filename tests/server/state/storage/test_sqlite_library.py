@@ -1,7 +1,5 @@
 """An unsupported SQLite is reported by name, before anything is written."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

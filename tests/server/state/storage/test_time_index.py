@@ -1,7 +1,5 @@
 """Mapping times to revisions: exact while the events are retained, and to the minute for the rest of the history."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Timelines distinguish two histories that reach the same revision."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads and small writes on the event loop that meet uncached pages and packs, on a real file system."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """A state machine with one key, and the version IDs that S3 lists for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.state.queries.version_export import VersionExportRequest

@@ -1,7 +1,5 @@
 """Helpers for the tests of buckets and kept versions."""
 
-from __future__ import annotations
-
 from raftfs.common.buckets import BucketConfiguration, decode_configuration
 from raftfs.server.state import Removal
 from raftfs.server.state.commands import Code, ConfigureBucket, MakeDirectory, Prune, SetSettings

@@ -1,7 +1,5 @@
 """Only ``ConfigureBucket`` changes the configuration of a bucket."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.common.buckets import BucketConfiguration, CorsRule, PublicAccessBlock, Versioning, decode_versioning

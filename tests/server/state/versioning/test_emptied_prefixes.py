@@ -1,7 +1,5 @@
 """Queues and lock files empty their prefix again and again, which must change neither costs nor results."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

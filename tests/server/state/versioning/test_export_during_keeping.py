@@ -1,7 +1,5 @@
 """An export has the versions that a policy keeps, even while a keeping job has not reached them yet."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

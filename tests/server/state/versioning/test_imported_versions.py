@@ -1,7 +1,5 @@
 """The commands that import versions, and what pruning, snapshots, rules and standbys do with their results."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.fault_injection.simulation.checks.tables import check_tables

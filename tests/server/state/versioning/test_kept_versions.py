@@ -1,7 +1,5 @@
 """Under a history policy, versions stay until the policy, a rule or a request deletes them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Every kind of deletion succeeds in a bucket that is far above its quota, however many versions it has."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

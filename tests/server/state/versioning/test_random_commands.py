@@ -4,8 +4,6 @@ Whatever was current at a key stays readable by its ID until it is deleted by th
 after every command and so has no caches, must compute the same tables.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from functools import partial

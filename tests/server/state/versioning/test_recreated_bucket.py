@@ -1,7 +1,5 @@
 """A new bucket does not inherit the versions of a deleted one with the same name."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename, Undelete

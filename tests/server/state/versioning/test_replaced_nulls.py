@@ -1,7 +1,5 @@
 """A deleted or replaced object stays so, even if its entry in the history outlasts the entry that ended it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.state.commands import Forget, HistoryPolicy, Remove, Rename, SetHistoryPolicy, SnapshotCreate

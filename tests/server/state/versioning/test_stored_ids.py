@@ -1,7 +1,5 @@
 """A stored version ID lasts exactly as long as its version or marker."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftfs.server.state.commands import (

@@ -1,7 +1,5 @@
 """What a version's record says: its ID, its file's identity, and whether it is public."""
 
-from __future__ import annotations
-
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Append,

@@ -1,7 +1,5 @@
 """``backup create`` and ``backup prune``. Every backup that is visible is intact, and a reported one is not lost."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any

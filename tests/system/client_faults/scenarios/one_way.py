@@ -3,8 +3,6 @@
 After any fault, each file in the target has its old or its new contents, and nothing is deleted before all has arrived.
 """
 
-from __future__ import annotations
-
 import itertools
 from abc import abstractmethod
 from contextlib import suppress

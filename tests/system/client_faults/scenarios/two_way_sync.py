@@ -3,8 +3,6 @@
 Content is alive until a user replaces or deletes it. A side that has had live content must keep it, under any name.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """A quota rejects changes on a mount, and ``raftfs mount save`` recovers them. A fault strikes either process."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -1,7 +1,5 @@
 """The actions of the checker. A feature that can publish, copy or restore anything adds one here."""
 
-from __future__ import annotations
-
 from tests.system.exposure.actions import acls, copies, files, history, policies, settings, shares
 from tests.system.exposure.actions.base import Action
 

@@ -1,7 +1,5 @@
 """S3 requests that carry an ACL, or write back the one that they have read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product

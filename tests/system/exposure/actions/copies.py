@@ -1,7 +1,5 @@
 """Imports, standbys and backups. A copy never gives more access than its source did."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from copy import deepcopy

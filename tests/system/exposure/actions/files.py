@@ -1,7 +1,5 @@
 """Changes to files, directories and buckets that do not ask for public access."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product

@@ -3,8 +3,6 @@
 They may fail or stop halfway, for example at a conflict. The model therefore looks at which files they have touched.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass

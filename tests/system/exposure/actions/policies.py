@@ -1,7 +1,5 @@
 """Bucket policies, as AWS's clients replace them and as MinIO's clients edit them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product

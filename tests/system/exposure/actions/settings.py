@@ -1,7 +1,5 @@
 """The settings that suspend public access, and those that must not affect it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product

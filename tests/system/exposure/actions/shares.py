@@ -1,7 +1,5 @@
 """The commands that publish a path, or end its public access."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product

@@ -5,7 +5,7 @@ import sys
 
 import workload
 
-from raftfs.common.lazy_imports import import_lazy_modules
+from raftfs.common.lazy_imports import resolve_lazy_imports
 
 if __name__ == "__main__":
     multiprocessing.freeze_support()
@@ -14,4 +14,4 @@ if __name__ == "__main__":
         pool.close()
         pool.join()
     print(workload.run())
-    import_lazy_modules()  # a frozen application must contain all of them
+    resolve_lazy_imports()  # a frozen application must contain all of them

@@ -1,8 +1,6 @@
 """The same basic calls through each interface. Paths are relative to a bucket, and ``read`` returns None for a missing
 file. Errors are passed on; ``errors`` tells unavailability from the others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.system.interfaces.adapters.command import Command

@@ -1,7 +1,5 @@
 """The ``raftfs`` command."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Recognizes the errors with which clients report that the cluster is unavailable."""
 
-from __future__ import annotations
-
 import botocore.exceptions
 import urllib3.exceptions
 

@@ -1,7 +1,5 @@
 """The HTTP API and WebDAV."""
 
-from __future__ import annotations
-
 from urllib3 import BaseHTTPResponse, PoolManager
 
 from tests.system.interfaces.outcomes import Difference, Unavailable

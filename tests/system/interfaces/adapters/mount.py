@@ -1,7 +1,5 @@
 """A FUSE mount."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

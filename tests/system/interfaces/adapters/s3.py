@@ -1,7 +1,5 @@
 """S3, through boto3. Plain HTTP requests use presigned URLs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 from xml.etree import ElementTree

@@ -1,7 +1,5 @@
 """The operations that the checker mixes. To add one, subclass ``Operation`` in one of these modules."""
 
-from __future__ import annotations
-
 from tests.system.interfaces.operations import (
     buckets,
     conditions,

@@ -1,7 +1,5 @@
 """The base class of all operations."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from typing import ClassVar

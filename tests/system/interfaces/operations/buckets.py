@@ -1,7 +1,5 @@
 """A bucket's settings, and operations on its directory that must leave them alone."""
 
-from __future__ import annotations
-
 from tests.system.interfaces.adapters import MOUNTS, Interfaces
 from tests.system.interfaces.adapters.errors import as_unavailable
 from tests.system.interfaces.adapters.s3 import S3

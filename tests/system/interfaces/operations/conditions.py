@@ -1,7 +1,5 @@
 """Ranges and conditional requests, in the three interfaces that use HTTP."""
 
-from __future__ import annotations
-
 import random
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Reading and restoring the state after an earlier step."""
 
-from __future__ import annotations
-
 import time
 
 from raftfs import LifecycleRule

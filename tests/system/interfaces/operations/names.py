@@ -1,7 +1,5 @@
 """Copies, renames and deletions of files and directories."""
 
-from __future__ import annotations
-
 from tests.system.interfaces.adapters import MOUNTS, Interfaces
 from tests.system.interfaces.model import DIRECTORIES, Model, files_in
 from tests.system.interfaces.operations.base import Operation, offset_in, operation

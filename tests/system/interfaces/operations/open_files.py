@@ -1,7 +1,5 @@
 """Things that happen while a program has a file open."""
 
-from __future__ import annotations
-
 import io
 import time
 from typing import IO

@@ -1,7 +1,5 @@
 """S3's ``public-read``."""
 
-from __future__ import annotations
-
 from tests.system.interfaces.adapters import Interfaces
 from tests.system.interfaces.adapters.http import expect_status
 from tests.system.interfaces.comparison import record_etags

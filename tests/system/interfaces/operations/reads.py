@@ -1,7 +1,5 @@
 """Reads of the current files."""
 
-from __future__ import annotations
-
 import time
 
 from raftfs import limits

@@ -1,7 +1,5 @@
 """S3 versioning."""
 
-from __future__ import annotations
-
 import time
 
 from raftfs import Client

@@ -1,7 +1,5 @@
 """Operations that change the content of files."""
 
-from __future__ import annotations
-
 from tests.system.interfaces.adapters import MOUNTS, Interfaces
 from tests.system.interfaces.adapters.s3 import PART_BYTES_MIN
 from tests.system.interfaces.model import Model, files_in

@@ -1,7 +1,5 @@
 """A node that never deletes unreferenced chunks."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.chunks import ChunkStore
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that leaves the uploads of failed writes to expire."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.service.files.uploading.abandoned_uploads import AbandonedUploadReaper
 from raftfs.server.service.files.uploading.uploads import UploadService

@@ -1,8 +1,6 @@
 """A node that loses its most recently fsynced log bytes at every start, as if the disk had ignored the fsyncs. Part of
 the log is left, because a node detects a log that has become empty and does not start."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

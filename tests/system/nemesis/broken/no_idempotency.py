@@ -1,7 +1,5 @@
 """A node that does not remember idempotency keys, so a retried request is applied twice."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.state.commands import Code
 from raftfs.server.state.tables.idempotency import IdempotencyStore

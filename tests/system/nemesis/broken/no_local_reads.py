@@ -1,7 +1,5 @@
 """An S3 gateway that sends every read to the leader."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.interfaces.s3.local_reads import LocalReads
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that identifies members by name only, so a member that lost its disk is accepted and votes as before."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that never reclaims the space of deleted small files."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.state.storage.repacking import Repacker
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that serves linearizable reads from its local state without contacting a quorum."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that counts a relay's word as the replicas of the members behind it."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.simulation.planted.chunk_faults import relay_acknowledges_for_others
 from raftfs_cli.main import main
 

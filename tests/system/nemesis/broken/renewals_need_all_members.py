@@ -1,7 +1,5 @@
 """A node that confirms the renewal of a lease only once every member has it."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import override

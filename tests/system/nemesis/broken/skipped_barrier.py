@@ -1,7 +1,5 @@
 """An S3 gateway that skips the read barrier of a local read if it has passed one in the last second."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """A node that, as leader, serves reads without confirming its leadership with a majority."""
 
-from __future__ import annotations
-
 from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex, _run_callbacks
 from raftfs_cli.main import main

@@ -1,7 +1,5 @@
 """A node that acknowledges chunks whose bytes are durable but whose names are not."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

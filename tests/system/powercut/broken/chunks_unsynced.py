@@ -1,7 +1,5 @@
 """A node that acknowledges chunks before their bytes are durable."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node that acknowledges log entries that are only in the page cache."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node that never syncs a directory, so file contents are durable but names are not."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

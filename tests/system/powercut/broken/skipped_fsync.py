@@ -1,7 +1,5 @@
 """Shared by the broken nodes: a kernel that skips some fsyncs but reports success."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node that acts on its term and its vote before they are durable."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Measures all probes on a state of a given size, and compares the costs at two sizes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Applies every command where ``large_state`` makes it most expensive, and then prunes the whole state."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftfs.common.buckets import BucketConfiguration

@@ -1,8 +1,6 @@
 """Builds a state that has ``MeteredStore.size`` rows in every dimension without a limit, and reaches the limits of the
 others. Nothing is pruned yet."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs.common.buckets import BucketConfiguration

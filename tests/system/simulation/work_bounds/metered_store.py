@@ -1,13 +1,11 @@
 """A state machine and a reader that count SQLite's work for each log entry and each query."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,8 +17,6 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.rules import RULES
-
-T = TypeVar("T")
 
 TABLE_ROWS_MAX: Final = 20
 """The limit on tokens, leases and the other objects whose number is limited."""
@@ -100,7 +96,7 @@ class MeteredStore:
         self.probed_commands.add(type(command))
         return result
 
-    def query(self, name: str, read: Callable[[Reader], T]) -> T:
+    def query[T](self, name: str, read: Callable[[Reader], T]) -> T:
         with self._measure(name, self.reader._db):
             return read(self.reader)
 

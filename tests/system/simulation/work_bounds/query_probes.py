@@ -1,8 +1,6 @@
 """The queries that a node may run on its event loop, each with arguments that ``large_state`` makes expensive. All
 other queries belong in a reader thread."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """CreateBucket before data format 8 (releases up to 0.4.1)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

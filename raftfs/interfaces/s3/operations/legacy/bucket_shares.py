@@ -1,7 +1,5 @@
 """Up to release 0.6.0, nodes do not say what makes a bucket public, and its shares outlast it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from raftfs import errors

@@ -4,8 +4,6 @@ A copy is a lookup, a composition from the version that it found, and another lo
 after the write, so overlapping ones can each create a version.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftfs.common.protocol.upload_names import multipart_name

@@ -4,8 +4,6 @@ Each key takes its own requests, and empty directories are removed in later comm
 between, or if the client may not delete them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -194,7 +192,7 @@ async def _ignoring_missing_object(call: S3Call, key: str) -> AsyncIterator[None
     with translate_write_errors(key):
         try:
             yield
-        except (errors.NotFound, errors.NotADirectory):
+        except errors.NotFound, errors.NotADirectory:
             await call.require_bucket()
         except errors.IsADirectory:
             pass
@@ -215,7 +213,7 @@ async def _resolve_delete_condition(call: S3Call, key: str, condition: DeleteCon
         if (entry.type == "directory") == key.endswith("/"):
             condition.check(entry)
             return entry.revision
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         pass
     except RaftfsError as error:
         raise to_s3_error(error) from None

@@ -4,11 +4,9 @@ A write that creates its parents would also create a missing bucket, so it needs
 nodes know no ETags: the gateway compares them, and sends the revision that it saw.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
@@ -35,13 +33,10 @@ from raftfs.models.transactions import (
 NO_KEY_ROUTES: Final = (errors.NoSuchRoute,)
 """A frontend of these releases rejects the new routes even after the cluster has switched to format 8."""
 
-_S = TypeVar("_S")
-_T = TypeVar("_T")
 
-
-async def write_conditionally(
-    condition: _S, refresh: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]
-) -> _T:
+async def write_conditionally[S, T](
+    condition: S, refresh: Callable[[], Awaitable[S]], write: Callable[[S], Awaitable[T]]
+) -> T:
     """Call ``write(condition)``. If the precondition fails, retry for as long as ``refresh`` returns a different one.
 
     A metadata change gives an object a new revision but keeps its ETag, so the client's condition may still hold.
@@ -117,7 +112,7 @@ async def put_directory(call: S3Call, new: Mapping[str, str], condition: WriteCo
     while True:
         try:
             present = await call.for_lookups().store.stat(call.path)
-        except (errors.NotFound, errors.NotADirectory):
+        except errors.NotFound, errors.NotADirectory:
             present = None
         old: dict[str, str | None] = {}
         if present is not None:

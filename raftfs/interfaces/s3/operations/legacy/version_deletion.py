@@ -1,7 +1,5 @@
 """The deletion of versions, delete markers and directory keys before data format 8 (releases up to 0.4.1)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
@@ -99,7 +97,7 @@ async def delete_directory_key(call: S3Call, path: str, if_match: FileRevision |
         try:
             await call.store.commit(changes)
             return
-        except (errors.DirectoryNotEmpty, errors.Conflict):
+        except errors.DirectoryNotEmpty, errors.Conflict:
             entry = await call.for_lookups().store.stat(path)
         if entry.type != "directory":
             return

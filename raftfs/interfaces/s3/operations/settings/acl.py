@@ -1,7 +1,5 @@
 """The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import errors

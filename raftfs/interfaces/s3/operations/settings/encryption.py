@@ -4,8 +4,6 @@ Every bucket and object then has ``AES256``, as on AWS, where that cannot be tur
 them, so a copy of the data on other disks claims no encryption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

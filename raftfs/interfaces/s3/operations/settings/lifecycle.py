@@ -1,7 +1,5 @@
 """The operations on a bucket's lifecycle configuration, which is the list of lifecycle rules of its directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
@@ -65,5 +63,5 @@ async def _store_rules(call: S3Call, rules: Sequence[LifecycleRule]) -> None:
 def _translate_missing_bucket(call: S3Call) -> Iterator[None]:
     try:
         yield
-    except (errors.NotFound, errors.NotADirectory):
+    except errors.NotFound, errors.NotADirectory:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None

@@ -3,8 +3,6 @@
 They only translate. The state machine decides what a lock forbids, so that no interface can bypass it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The operations on a bucket's public access block. The nodes enforce it, from data format 6 on."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftfs import errors

@@ -1,8 +1,6 @@
 """Bucket settings that AWS supports and this gateway does not. Many programs read all of them at startup, so reads get
 the response that AWS gives for a bucket without the setting. Attempts to change one are rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 

@@ -5,16 +5,12 @@
 ``chunk.progress``, to the leader: a ``Progress``. It only steers transfers, and never counts as a replica.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import InvalidRequest
-
-Message = TypeVar("Message")
 
 PROGRESS_PERIOD_S: Final = 0.25
 _LENGTH_BYTES: Final = 2
@@ -45,7 +41,7 @@ def decode_order(payload: memoryview) -> tuple[StoreOrder, memoryview]:
     return decode(payload[_LENGTH_BYTES:end], StoreOrder), payload[end:]
 
 
-def decode(payload: memoryview, kind: type[Message]) -> Message:
+def decode[Message](payload: memoryview, kind: type[Message]) -> Message:
     try:
         return msgspec.msgpack.decode(payload, type=kind)
     except UNDECODABLE as error:

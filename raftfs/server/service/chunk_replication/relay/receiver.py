@@ -1,7 +1,5 @@
 """A member's part in relaying: it stores the chunks that the leader orders, and offers them to the next member."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final
@@ -100,5 +98,5 @@ class RelayReceiver:
             return data
         try:
             return await self._workers.run(self._store.get, digest)
-        except (ChunkMissing, ChunkCorrupt):
+        except ChunkMissing, ChunkCorrupt:
             return b""

@@ -4,8 +4,6 @@ A member is told to pull a chunk only once its source has it. All queues are the
 cancel or reroute what waits in them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -8,8 +8,6 @@ Must never happen: an upload is aborted that a user can resume, or that holds an
 that can still be completed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Reads a request body into buffers, and checks its length."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Receives one chunk of an upload, without holding shared memory at the pace of a slow client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import closing

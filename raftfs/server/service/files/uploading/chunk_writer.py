@@ -1,7 +1,5 @@
 """Splits the body of an upload into chunks, stores them on a write quorum, and records them in the Raft log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ patched chunks and inline data) are read and written as new chunks. Short runs a
 that repeated edits do not fragment a file into tiny chunks.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from functools import partial
@@ -49,7 +47,7 @@ class RangeCopier:
         self.reader, self.proposer, self.sender = reader, proposer, sender
         self._replicas, self._memory, self._repair = replicas, DownloadMemoryLimits(), repair
 
-    def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+    def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes]:
         info = ReadInfo(StoreRevision(0), False, None)
         file = OpenFile(source.version, info, self.reader, self._replicas, self._memory, self._repair)
         file.verifies_again = True  # the bytes get a new digest

@@ -4,8 +4,6 @@ A push costs a quorum, timeouts, a request to each peer and a thread call on eac
 that opens a batch also pushes it, so a single writer never waits, and a cancelled write leaves no work behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from contextlib import suppress

@@ -9,8 +9,6 @@ interrupted attempts. They cannot be told from paused ones, so they are never ab
 The leader decides this, because chunks reach the disks before the state machine sees their commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections import Counter

@@ -4,8 +4,6 @@ After a recovery, the log can reference chunks that only the lost members had. R
 readable file with an unreadable one and report success. The upload is aborted instead, and the client sends it again.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Writes a file of one chunk in two round trips between members: one stores the chunk, and one commits the file."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -3,8 +3,6 @@
 Each request rewrites about one chunk and references the others, so a file can have any number of patches.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ On slow disks, more would only fill the queues for memory, peers and threads, wh
 and their own timeouts would expire. The others stay in their clients' sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
