@@ -6,9 +6,11 @@ import signal
 import socket
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
+from pathlib import Path
 
 import pytest
 
@@ -104,6 +106,9 @@ def test_ipython_kernel(launcher: Launcher) -> None:
 
 
 def test_pyinstaller_executable(launcher: Launcher) -> None:
+    library = Path(sysconfig.get_config_var("LIBDIR"), sysconfig.get_config_var("INSTSONAME"))
+    if not library.exists():
+        pytest.skip(f"PyInstaller needs {library}, which some distributions package separately as libpython")
     # The servers, and what other libraries import if it is installed, only make the build slower.
     unused = "raftfs.server raftfs.testing raftfs.embedded IPython PIL gunicorn hypothesis mypy pygments setuptools"
     build = [sys.executable, "-m", "PyInstaller", "--log-level=ERROR", f"--paths={ROOT}", PROGRAMS / "processes.py"]
