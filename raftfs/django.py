@@ -10,7 +10,7 @@ from tempfile import SpooledTemporaryFile
 from typing import Any, Final, Self
 from urllib.parse import quote
 
-from django.conf import settings
+from django import conf
 from django.core.exceptions import SuspiciousFileOperation
 from django.core.files import File, storage
 from django.utils import timezone
@@ -86,7 +86,7 @@ class Storage(storage.Storage):
             with _Stream(file, self.client) as stream:
                 yield stream
         else:  # the ``_save`` of a subclass may read the content itself, once for each name
-            with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=settings.FILE_UPLOAD_TEMP_DIR) as spool:
+            with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=conf.settings.FILE_UPLOAD_TEMP_DIR) as spool:
                 spool.writelines(_iter_bytes(file))
                 spool.seek(0)
                 yield File(spool)
@@ -252,4 +252,4 @@ def _is_local_and_seekable(file: File) -> bool:
 
 
 def _as_django_time(time: datetime) -> datetime:
-    return time if settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())
+    return time if conf.settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())
