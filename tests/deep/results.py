@@ -13,6 +13,8 @@ class Result:
     commit: str
     passed: bool
     minutes: float
+    is_skipped: bool = False
+    """What the part needs cannot be installed. It has not passed, but does not remain to be run either."""
 
 
 class Results:

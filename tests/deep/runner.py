@@ -17,6 +17,7 @@ from tests.deep.sources import Sources
 _PARTS_AT_ONCE = 2  # most parts wait much of their time
 _POLL_S = 0.1
 _FAILURE_LINES = 30
+_EXIT_SKIPPED = 77  # as in Automake
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -41,7 +42,7 @@ class Runner:
     def remaining(self, parts: Sequence[Part]) -> list[Part]:
         sources = Sources(self._root)
         results = [self._results.current(part.name, sources.digest(part)) for part in parts]
-        return [part for part, result in zip(parts, results, strict=True) if result is None or not result.passed]
+        return [part for part, result in zip(parts, results, strict=True) if not _is_settled(result)]
 
     def run(self, parts: Sequence[Part]) -> None:
         """Run all parts, even if some fail. One that is interrupted has no result.
@@ -71,12 +72,15 @@ class Runner:
     def report(self, parts: Sequence[Part]) -> None:
         sources = Sources(self._root)
         passed = []
+        skipped = []
         remaining = []
         for part in parts:
             current = self._results.current(part.name, sources.digest(part))
             earlier = next((result for result in self._results.of(part.name) if result.passed), None)
             if current is not None and current.passed:
                 passed.append(f"{part.name:26}{_describe(current)}")
+            elif current is not None and current.is_skipped:
+                skipped.append(f"{part.name:26}see {self._log(part)}")
             elif current is not None:
                 remaining.append(f"{part.name:26}{_describe(current)}; see {self._log(part)}")
             elif earlier is not None:
@@ -84,6 +88,8 @@ class Runner:
             else:
                 remaining.append(part.name)
         print(f"Passed for the present source: {len(passed)} of {len(parts)} parts", *passed, sep="\n  ")
+        if skipped:
+            print("SKIPPED:", *skipped, sep="\n  ")
         if remaining:
             print("Remaining:", *remaining, sep="\n  ")
 
@@ -111,7 +117,8 @@ class Runner:
 
     def _finish(self, run: _Run) -> None:
         minutes = round((time.monotonic() - run.started_s) / 60, 1)
-        result = Result(run.part.name, run.digest, run.commit, run.process.returncode == 0, minutes)
+        code = run.process.returncode
+        result = Result(run.part.name, run.digest, run.commit, code == 0, minutes, is_skipped=code == _EXIT_SKIPPED)
         self._results.add(result)
         if not result.passed:
             print(*self._log(run.part).read_text(errors="replace").splitlines()[-_FAILURE_LINES:], sep="\n")
@@ -139,7 +146,13 @@ def _may_start(part: Part, running: Sequence[_Run]) -> bool:
     return len(running) < _PARTS_AT_ONCE
 
 
+def _is_settled(result: Result | None) -> bool:
+    return result is not None and (result.passed or result.is_skipped)
+
+
 def _describe(result: Result) -> str:
+    if result.is_skipped:
+        return "was SKIPPED"
     verdict = "passed" if result.passed else "FAILED"
     excess = f" (above {MINUTES_MAX}: split it)" if result.minutes > MINUTES_MAX else ""
     return f"{verdict} at {result.commit} in {result.minutes:g} minutes{excess}"

@@ -194,3 +194,14 @@ def test_parts_of_this_repository_use_their_own_tests():
     assert users("tests/client/api/test_long_histories.py") == {"searches-clients", "windows"}
     assert "nemesis" not in users("tests/conftest.py")
     assert users("raftfs/limits.py") == users("scripts/packages.sh") >= {"nemesis", "kubernetes"}
+
+
+def test_skipped_part_says_why_and_does_not_count_as_passed(tree, capsys):
+    parts = [Part("windows", "echo no Python for it; exit 77")]
+    runner = Runner(tree)
+    runner.run(parts)
+    runner.report(parts)
+    output = capsys.readouterr().out
+    assert "no Python for it\nwindows was SKIPPED" in output
+    assert "Passed for the present source: 0 of 1 parts\nSKIPPED:\n  windows" in output
+    assert remaining(tree, parts) == []
