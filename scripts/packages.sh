@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Install the Debian packages that tests need and that are missing here. Needs root. With --base, install only make
-# and the venv module of Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs,
+# and Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs,
 # and with --ansible, Debian's Ansible.
 set -euo pipefail
 
@@ -53,7 +53,6 @@ need vim vim
 need xz xz-utils
 need zsh zsh
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
-ldconfig -p | grep 'libpython3' >/dev/null || missing+=(libpython3-dev) # for PyInstaller
 # LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
@@ -66,7 +65,7 @@ if [ "${1:-}" = --wine ]; then
 fi
 [ "${1:-}" != --ansible ] || need /usr/bin/ansible-playbook ansible-core
 need make make
-/usr/bin/python3 -c "import ensurepip" 2>/dev/null || missing+=(python3-venv)
+need /usr/bin/python3 python3 # the older Python of the hosts
 
 [ ${#missing[@]} -gt 0 ] || exit 0
 echo "installing ${missing[*]}"

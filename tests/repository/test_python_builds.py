@@ -1,7 +1,7 @@
 """raftfs uses only those names of the standard library that every build of Python has.
 
 Python defines a constant or function only if the C headers of its build had it. Portable builds, such as those of
-conda-forge and uv, are made for old C libraries. CI also runs this test on conda-forge's newest Python.
+conda-forge and uv, are made for old C libraries.
 """
 
 import ast
