@@ -33,7 +33,6 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.sources import find_file_name, measure_rest
 from raftfs.client.local import durability, stored_links
-from raftfs.client.local import names as local_names
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
@@ -45,6 +44,7 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Consistency, Entry, ObjectLockRequest
+lazy from raftfs.client.local import names as local_names
 lazy from raftfs.common import name_hints
 
 

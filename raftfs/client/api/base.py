@@ -10,7 +10,6 @@ from pydantic import BaseModel
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.channel import Channel, Profile
 from raftfs.client.http.credentials import Credentials
-from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response, read_response_as_model
 from raftfs.client.http.session_keeper import SessionKeeper
@@ -20,6 +19,7 @@ from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.compatibility.earlier_methods import earlier_name
+lazy from raftfs.client.http.read_holds import ReadHolds
 
 
 class BaseClientMixin(Configured):

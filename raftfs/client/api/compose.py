@@ -9,7 +9,6 @@ from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
-from raftfs.client.api.staging import ContentStager
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
@@ -22,6 +21,7 @@ from raftfs.common.protocol.headers import IN_PLACE
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
+lazy from raftfs.client.api.staging import ContentStager
 
 
 @dataclass(frozen=True)

@@ -4,15 +4,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Literal, Unpack, overload
 
-from raftfs.client.api.file_objects.open_files import (
-    AsyncTextWriter,
-    AsyncWriter,
-    BinaryMode,
-    Opening,
-    TextMode,
-    encoding_for_append,
-    parse_mode,
-)
 from raftfs.client.api.file_objects.open_options import (
     OpenOptions,
     ReadOptions,
@@ -20,7 +11,6 @@ from raftfs.client.api.file_objects.open_options import (
     check_write_options,
     select_options,
 )
-from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.update_queue import UpdateQueues, inside_change
@@ -39,7 +29,6 @@ from raftfs.client.http.download import (
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
-from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import for_new_contents
@@ -65,6 +54,17 @@ from raftfs.errors import (
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 lazy from raftfs.client.api.conflict_retries import ConflictRetries
+lazy from raftfs.client.api.file_objects.open_files import (
+    AsyncTextWriter,
+    AsyncWriter,
+    BinaryMode,
+    Opening,
+    TextMode,
+    encoding_for_append,
+    parse_mode,
+)
+lazy from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
+lazy from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 
 _UPDATE_STALL_FRACTION: Final = 1 / 3  # of ``deadline_s``: how long an update waits for others that make no progress
 _PUBLIC_HINT: Final = "update keeps a file public; if that is not permitted, first call shares.set_public(path, False)"

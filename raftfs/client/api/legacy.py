@@ -13,7 +13,6 @@ from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
@@ -27,6 +26,7 @@ from raftfs.errors import (
     UploadNotFound,
 )
 from raftfs.models import Entry
+lazy from raftfs.client.http.uploading.buffered_upload import StagedBody
 
 # The errors after which a caller continues without a feature, and the releases that lack it. Newer nodes may raise
 # them too, until they switch from that release's data format. InvalidRequest may also have another cause, so the

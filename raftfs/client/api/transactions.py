@@ -16,16 +16,12 @@ from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
 from raftfs.client.api.listing import ListingMixin
-from raftfs.client.api.staging import ContentStager
 from raftfs.client.argument_types import AsyncSource, BinaryReader, check_local_path
-from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody, open_local_body, spool_to_seekable
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import json_request
 from raftfs.client.http.sources import can_rewind, find_file_name, iter_blocks
-from raftfs.client.http.spool import Spool, StreamCopies
-from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
 from raftfs.client.signatures import needing_with
 from raftfs.client.threads import to_thread
@@ -38,8 +34,12 @@ from raftfs.errors import DeadlineExceeded
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.validation import build_model
 lazy from raftfs.client import async_files
+lazy from raftfs.client.api.staging import ContentStager
 lazy from raftfs.client.api.transaction_errors import like_single_calls
+lazy from raftfs.client.export_pages import TreeAuthor
 lazy from raftfs.client.http.async_copies import AsyncCopy
+lazy from raftfs.client.http.spool import Spool, StreamCopies
+lazy from raftfs.client.http.uploading.buffered_upload import StagedBody
 lazy from raftfs.common import name_hints
 
 _UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload

@@ -20,7 +20,6 @@ from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
 from raftfs.client.local import modes, temporary_files
-from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
@@ -38,6 +37,7 @@ from raftfs.errors import (
 )
 lazy from raftfs.client import async_files
 lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 lazy from raftfs.client.local.filters import ExcludeRules
 
 LocalFile: TypeAlias = tuple[Path, str, int]

@@ -14,11 +14,11 @@ from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.pauses import retry_after_pause
 from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
-from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
-from raftfs.client.http.uploading.private_uploads import PrivateUploads
 from raftfs.common.net.tokens import make_key
 from raftfs.errors import DeadlineExceeded, InvalidRequest
 from raftfs.models import Entry
+lazy from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
+lazy from raftfs.client.http.uploading.private_uploads import PrivateUploads
 
 
 async def send_stream(client: ListingMixin, request: Request, stream: Body, upload: BufferedUpload) -> Entry:

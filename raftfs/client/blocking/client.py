@@ -21,7 +21,6 @@ from typing import (
 
 from raftfs import limits, models
 from raftfs.client import api
-from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions, ReadOptions, WriteOptions, select_options
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.transactions import Transaction
@@ -31,14 +30,10 @@ from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
 from raftfs.client.blocking.log_relay import LOG_RELAY
-from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
-from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile
 from raftfs.client.blocking.runtime import ClientRuntime
-from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.earlier_names import EarlierBlockingNames
 from raftfs.client.finalizers import Finalizer
-from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured
@@ -53,6 +48,11 @@ from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Entry
 from raftfs.models.base import _Page
+lazy from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
+lazy from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
+lazy from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile
+lazy from raftfs.client.blocking.standard_io import FileMode
+lazy from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 lazy from raftfs.common import name_hints
 
 ReadWriteMode: TypeAlias = Literal["w+b", "wb+", "x+b", "xb+"]

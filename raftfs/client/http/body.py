@@ -25,7 +25,6 @@ from raftfs.client.argument_types import AsyncSource
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.sources import as_bytes, can_rewind, is_plain_file, iter_blocks, measure_rest, read_blocks
-from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.client.threads import to_thread
 from raftfs.common.disk import portability
 from raftfs.common.native_threads import native_lock
@@ -33,6 +32,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
 lazy from raftfs.client.async_files import iter_async_blocks
 lazy from raftfs.client.http.resume import ResumableUpload
+lazy from raftfs.client.local.files import open_existing_unbuffered
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
 

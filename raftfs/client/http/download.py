@@ -19,7 +19,6 @@ from raftfs.client.http import responses
 from raftfs.client.http.connection_limit import ConnectionLimiter
 from raftfs.client.http.download_routing import send_download
 from raftfs.client.http.encoding import file_url_path
-from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import UNAVAILABLE_REASON, CallDeadline
 from raftfs.client.http.transport import Transport
@@ -36,6 +35,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
 from raftfs.models import Entry
 lazy from raftfs.client.http.pending_request import PendingRequest
+lazy from raftfs.client.http.read_holds import ReadHolds
 
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})

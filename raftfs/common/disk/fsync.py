@@ -16,8 +16,8 @@ from collections import deque
 from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from statistics import median
 from typing import Final, NoReturn
+lazy from statistics import median
 
 if sys.platform == "darwin":
     import fcntl

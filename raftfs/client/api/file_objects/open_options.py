@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from typing import Any, Final, TypedDict
 
-from raftfs.client.api.file_objects.open_files import ModeLetter
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import Ack
@@ -11,6 +10,7 @@ from raftfs.client.options import check_duration
 from raftfs.client.time_parsing import Moment
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Consistency, ObjectLockRequest
+lazy from raftfs.client.api.file_objects.open_files import ModeLetter
 
 
 class _CommonOptions(TypedDict, total=False):

@@ -19,10 +19,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
-from raftfs.client.http.uploading.private_uploads import discard_uploads
-from raftfs.client.http.uploading.upload_records import find_or_create_upload
 from raftfs.client.local import durability, modes
-from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread, to_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
@@ -31,6 +28,9 @@ from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsEr
 from raftfs.models import Consistency, Entry
 lazy from raftfs.client.async_files import is_async_target
 lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.http.uploading.private_uploads import discard_uploads
+lazy from raftfs.client.http.uploading.upload_records import find_or_create_upload
+lazy from raftfs.client.local.files import MayReplace
 lazy from raftfs.models.transactions import OperationResult
 
 

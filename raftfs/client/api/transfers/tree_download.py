@@ -12,11 +12,8 @@ from raftfs.client.api.omissions import Omissions
 from raftfs.client.api.transfer import TreeSummary, for_each
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.links import fetch_link_target
-from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import durability, modes, stored_links, temporary_files
-from raftfs.client.local.files import MayReplace
-from raftfs.client.local.names import ancestor_paths, find_name_collisions, safe_local_path
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
@@ -24,6 +21,9 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.models import Consistency, Entry
 lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.http.read_holds import ReadHolds
+lazy from raftfs.client.local.files import MayReplace
+lazy from raftfs.client.local.names import ancestor_paths, find_name_collisions, safe_local_path
 
 
 class LocalTarget:

@@ -15,13 +15,13 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError, ScannedLocalTree
 from raftfs.client.api.transfers.links import upload_link
 from raftfs.client.http.encoding import Ack
-from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import is_stored_link
 from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden
 lazy from raftfs.client.local.filters import ExcludeRules
+lazy from raftfs.client.local.names import ancestor_paths
 
 _log = logging.getLogger(__name__)
 
