@@ -13,6 +13,7 @@ import pytest
 from tests.embedded.guide import Reader, node_pid
 from tests.embedded.nodes import PRELUDE, WAIT_S, child_pids, configure, is_released
 from tests.support.clusters import wait_until
+from tests.support.host_resources import require_libpython
 
 pytestmark = pytest.mark.cluster
 
@@ -139,6 +140,7 @@ def test_workers_of_uvicorn_share_the_node(tmp_path: Path, reader: Reader) -> No
 
 @pytest.mark.deep
 def test_frozen_application_runs_once_and_serves_the_dashboard_and_thumbnails(tmp_path: Path) -> None:
+    require_libpython()
     (config,) = configure(tmp_path)
     (tmp_path / "app.py").write_text('import sys; print("application code", file=sys.stderr)' + PRELUDE + FROZEN_APP)
     build = [sys.executable, "-m", "PyInstaller", "--onefile", "app.py"]

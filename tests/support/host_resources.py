@@ -3,6 +3,7 @@
 import os
 import sqlite3
 import sys
+import sysconfig
 import threading
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -127,6 +128,13 @@ def skip_unsupported(what: str) -> NoReturn:
     if os.environ.get("RAFTFS_TEST_ALL") == "1":
         pytest.fail(f"NOT SHOWN: {what}")
     pytest.skip(f"NOT SHOWN: {what}")
+
+
+def require_libpython() -> None:
+    """Skip even in CI, because conda-forge's Python 3.15 has no such library, and no package provides it."""
+    library = Path(sysconfig.get_config_var("LIBDIR"), sysconfig.get_config_var("INSTSONAME"))
+    if not library.exists():
+        pytest.skip(f"NOT SHOWN: PyInstaller needs {library}, which this build of Python lacks")
 
 
 def require_aws() -> None:

@@ -6,15 +6,16 @@ import signal
 import socket
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
+from PyInstaller.lib.modulegraph.modulegraph import ModuleGraph, SourceModule
 
 from tests.support.clusters import WAIT_S_MAX, wait_until
+from tests.support.host_resources import require_libpython
 from tests.support.repository import ROOT
 from tests.system.hosts.conftest import PROGRAMS, Launcher
 
@@ -106,15 +107,22 @@ def test_ipython_kernel(launcher: Launcher) -> None:
 
 
 def test_pyinstaller_executable(launcher: Launcher) -> None:
-    library = Path(sysconfig.get_config_var("LIBDIR"), sysconfig.get_config_var("INSTSONAME"))
-    if not library.exists():
-        pytest.skip(f"PyInstaller needs {library}, which some distributions package separately as libpython")
+    require_libpython()
     # The servers, and what other libraries import if it is installed, only make the build slower.
     unused = "raftfs.server raftfs.testing raftfs.embedded IPython PIL gunicorn hypothesis mypy pygments setuptools"
     build = [sys.executable, "-m", "PyInstaller", "--log-level=ERROR", f"--paths={ROOT}", PROGRAMS / "processes.py"]
     build += [f"--exclude-module={name}" for name in unused.split()]
     subprocess.run(build, cwd=launcher.directory, env=launcher.environment, check=True)
     assert launcher.run("dist/processes/processes", "spawn") == "done\n"
+
+
+def test_pyinstaller_follows_lazy_imports(tmp_path: Path) -> None:
+    """Unlike a build, this needs no libpython."""
+    (tmp_path / "app.py").write_text("import raftfs")
+    graph = ModuleGraph(path=[str(ROOT)])
+    graph.add_script(str(tmp_path / "app.py"))
+    found = {node.identifier for node in graph.iter_graph() if isinstance(node, SourceModule)}
+    assert {"raftfs.client.api.admin.quotas", "raftfs.models.undo", "raftfs.server.node"} <= found
 
 
 def test_dask_worker(launcher: Launcher) -> None:
