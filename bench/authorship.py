@@ -6,9 +6,9 @@ import time
 from pathlib import Path
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.overrides import override
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, Grant, TokenCreate, encode
+from tests.fault_injection.overrides import override
 
 ROUNDS, ENTRIES, PUTS_PER_ENTRY, PUT_BYTES = 15, 50, 16, 4096
 

@@ -19,7 +19,7 @@ from bench.run import Run
 from bench.stores import S3Store, StatusError
 from bench.workloads import MIB
 from raftfs.errors import LeaseLost
-from raftfs.fault_injection.slow_disk import HARD_DISK, TEN_MB_PER_S
+from tests.fault_injection.slow_disk import HARD_DISK, TEN_MB_PER_S
 
 _TIMEOUT_S: Final = 60.0
 _FAILURE_PAUSE_S: Final = 0.2

@@ -10,10 +10,10 @@ from bench import processes, servers
 from bench.servers import Endpoint
 from raftfs import Client
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.slow_disk import FAST, Counters, DiskModel, SlowDisk
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_block
 from raftfs.testing.processes import raftfs_command
+from tests.fault_injection.slow_disk import FAST, Counters, DiskModel, SlowDisk
 
 _ACCESS_KEY: Final = "benchmark"
 

@@ -40,8 +40,8 @@ GROUPS = (  # a case belongs to the first group that has its path
 )
 
 PROGRAMS = (  # one slice each, for the deep tests that are programs of their own
-    "raftfs-nemesis --nodes 3 --duration 180 --seed 1",
-    "raftfs-nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
+    "python -m tests.fault_injection.nemesis --nodes 3 --duration 180 --seed 1",
+    "python -m tests.fault_injection.nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
     "python -m tests.system.conformance",
     "sphinx-build -q -W --keep-going -b html docs docs/_build/html",
     "python -m tests.deploy --only deploy --seed 1",

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-from raftfs.fault_injection.slow_disk import CLOUD_VOLUME, FAST, HARD_DISK, DiskModel
+from tests.fault_injection.slow_disk import CLOUD_VOLUME, FAST, HARD_DISK, DiskModel
 
 ROUND_TRIP_MS: Final = 20
 

@@ -12,7 +12,7 @@ from bench.results import RAFTFS, Sample
 from bench.run import Run, verify
 from bench.stores import S3Store
 from bench.workloads import LARGE_PUTS, MIB, Session
-from raftfs.fault_injection.slow_disk import CLOUD_VOLUME, HARD_DISK
+from tests.fault_injection.slow_disk import CLOUD_VOLUME, HARD_DISK
 
 _MINIO: Final = "MinIO"
 _MODELS: Final = {"Hard disk": HARD_DISK, "Cloud volume": CLOUD_VOLUME}

@@ -19,7 +19,7 @@ from bench.releases.code import Code
 from bench.releases.conditions import CONDITIONS, ROUND_TRIP_MS, Condition, Network, Row
 from bench.releases.verdict import Comparison, Round, Turn
 from bench.run import Run, verify
-from raftfs.fault_injection.slow_disk import FAST, SlowDisk
+from tests.fault_injection.slow_disk import FAST, SlowDisk
 
 _TURN_S: Final = 1.0
 _RESTART_DELAY_S: Final = 1.0  # for the requests to get under way

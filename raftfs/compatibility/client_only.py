@@ -9,7 +9,6 @@ from typing import Final
 SERVER_PACKAGES: Final = frozenset(
     {
         "raftfs.embedded",
-        "raftfs.fault_injection",
         "raftfs.interfaces.s3",
         "raftfs.server",
         "raftfs.testing",

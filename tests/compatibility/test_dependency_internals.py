@@ -31,13 +31,13 @@ from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.common.net.tls import server_context
 from raftfs.common.outgoing.sessions import ConnectFailed, NodeConnector, discard_session, new_session
 from raftfs.errors import ConfigError
-from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.limits import BODY_IDLE_S_MAX
 from raftfs.server.consensus.core import engine
 from raftfs.server.state.storage.read_hooks import hookable_vfs
 from raftfs_cli.arguments.verbs import PathOrVerbGroup, VerbGroup
 from raftfs_cli.dispatch import _RootGroup
 from raftfs_cli.terminal.help_text import CliCommand, CliGroup
+from tests.fault_injection.simulation.environment.event_loop import SimLoop
 from tests.support.polling import until
 from tests.support.repository import ROOT
 from tests.system.tls.invalid_certificates import unverified_context, valid_certificate

@@ -16,13 +16,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import wheels
 from tests.deploy.harness.base_system import ensure_rootfs
 from tests.deploy.harness.fleet import Fleet, check_host, remove_leftovers
 from tests.deploy.machines import ALL, FRONTENDS, NODES
 from tests.deploy.scenario.phases import STEPS, select_steps
 from tests.deploy.scenario.runner import DeployReport, Scenario, log_progress
+from tests.fault_injection.nemesis.machine import CannotRun
 
 _FAILED: Final = 1
 _CANNOT_RUN: Final = 2

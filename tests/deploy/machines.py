@@ -18,10 +18,10 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.errors import NotFound, RaftfsError
-from raftfs.fault_injection.nemesis.machine import is_run_alive
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR
 from tests.deploy.harness.fleet import ADDRESSES, TOOL, Fleet, remove_leftovers
+from tests.fault_injection.nemesis.machine import is_run_alive
 
 NODES: Final = ("n1", "n2", "n3")
 FRONTENDS: Final = ("f1",)

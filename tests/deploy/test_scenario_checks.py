@@ -2,13 +2,13 @@
 
 import pytest
 
-from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.nemesis.operations import ClientResults
 from tests.deploy.harness.controller import PlaybookResult
 from tests.deploy.harness.managed_cluster import CheckFailed
 from tests.deploy.scenario.history_checker import find_violations, format_table
 from tests.deploy.scenario.runner import expect_available
 from tests.deploy.scenario.traffic import Interruption, longest_gap
+from tests.fault_injection.checkers import history as h
+from tests.fault_injection.nemesis.operations import ClientResults
 
 
 def sequential_history(*operations: tuple[h.Call, str | None, int | None]) -> ClientResults:

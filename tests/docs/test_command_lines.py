@@ -40,7 +40,6 @@ SOURCES = {
 OTHER_FILES_WITH_MESSAGES = ("deploy/**/*.py", "deploy/**/*.yml", "raftfs/server/dashboard/static/**/*.js")
 
 FILES_WITH_OTHER_OPTIONS = (
-    "raftfs/fault_injection/",  # its programs have their own parsers
     "raftfs/server/api/access/share_pages.py",  # CSS variables
 )
 

@@ -23,8 +23,7 @@ def test_quoted_messages_occur_in_the_source() -> None:
     """The page writes a message of raftfs as code in double quotes."""
     quoted = re.findall(r'"`([^`]+)`"', PAGE)
     assert len(quoted) >= 10
-    tools = {ROOT / "raftfs" / "testing", ROOT / "raftfs" / "fault_injection"}
-    files = [file for file in (ROOT / "raftfs").rglob("*.py") if tools.isdisjoint(file.parents)]
+    files = [file for file in (ROOT / "raftfs").rglob("*.py") if ROOT / "raftfs/testing" not in file.parents]
     sources = [file.read_text(encoding="utf-8") for file in files]
 
     def is_message(fragment: str) -> bool:

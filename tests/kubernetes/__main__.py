@@ -17,9 +17,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import fleet
 from tests.deploy.scenario.runner import PhaseSpec, log_progress
+from tests.fault_injection.nemesis.machine import CannotRun
 from tests.kubernetes import phases
 from tests.kubernetes.harness import images, node, programs, sandbox, volumes
 from tests.kubernetes.harness.cluster import Kubernetes

@@ -139,7 +139,7 @@ EARLIER_NAME = re.compile(
     rf"(?:client|(?<!self\.)store|\bfs|\bClient|source|target|cluster|node)\.({RENAMED_METHODS})\("  # a call
     rf"|`(?:Async)?Client\.(?=\w+_)({RENAMED_METHODS})`"  # a reference to the method
 )
-WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/fault_injection/simulation/", "raftfs/compatibility/", "tests/")
+WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/compatibility/", "tests/")
 
 
 def clients_are_called_by_new_names(source: SourceFile) -> Iterator[str]:
@@ -382,7 +382,7 @@ def _are_old_server_errors(nodes: list[ast.expr | None]) -> bool:
 
 def sessions_use_keepalive(source: SourceFile) -> Iterator[str]:
     """A NAT forgets an idle connection of aiohttp's own connector, which a session uses unless it is given another."""
-    if not source.is_in(*PRODUCT) or source.name.startswith("raftfs/fault_injection/") or "aiohttp" not in source.text:
+    if not source.is_in(*PRODUCT) or "aiohttp" not in source.text:
         return
     for node in source.nodes(ast.Call):
         assert isinstance(node, ast.Call)

@@ -14,11 +14,6 @@ import pytest
 
 from tests.support.repository import ROOT
 
-EXCEPTIONS = {
-    # An alias for users, which is imported on first use.
-    ("raftfs.testing", "raftfs.fault_injection.simulation"),
-}
-
 
 def find_cycle(imports: Iterable[tuple[str, str]]) -> list[str]:
     """Return a cycle of modules, or of the children of one package, or an empty list."""
@@ -53,8 +48,7 @@ def test_source_has_no_import_cycles() -> None:
         for imported in graph.find_modules_directly_imported_by(module)
     }
     imports.update(imports_of_stubs(graph.modules))
-    assert not EXCEPTIONS - imports, "remove the exceptions that are no longer needed"
-    assert find_cycle(imports - EXCEPTIONS) == []
+    assert find_cycle(imports) == []
 
 
 @pytest.mark.parametrize(

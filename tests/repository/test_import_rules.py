@@ -13,6 +13,8 @@ import pytest
 
 from tests.support.repository import ROOT, import_contracts
 
+CHECKED = ("cli", "raftfs", "tests/fault_injection")
+
 FORBIDDEN = [
     ("raftfs/common/http/x.py", "import raftfs.client", "layers"),
     ("raftfs/common/paths.py", "from raftfs import server", "layers"),
@@ -47,8 +49,8 @@ FORBIDDEN = [
     ("raftfs/client/x.py", "import fsspec", "fsspec"),
     ("raftfs/client/x.py", "import django", "django"),
     ("raftfs/client/x.py", "import grpclib", "grpclib"),
-    ("raftfs/testing/x.py", "import raftfs.fault_injection.nemesis", "no-fault-injection"),
-    ("cli/x.py", "import raftfs.fault_injection.simulation", "no-fault-injection"),
+    ("raftfs/testing/x.py", "import tests.fault_injection.nemesis", "no-tests"),
+    ("cli/x.py", "import tests.fault_injection.simulation", "no-tests"),
     ("cli/commands/files/x.py", "import raftfs.server.node", "client-package"),
     ("cli/terminal/x.py", "import raftfs.testing.ports", "client-package"),
     ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
@@ -61,8 +63,8 @@ FORBIDDEN = [
     ("raftfs/client/synchronization/deletion_limit.py", "from . import two_way", "client.synchronization"),
     ("raftfs/interfaces/mount/kernel/x.py", "import raftfs.interfaces.mount.cache", "mount"),
     ("raftfs/interfaces/s3/protocol/x.py", "import raftfs.interfaces.s3.operations", "s3"),
-    ("raftfs/fault_injection/checkers/x.py", "import raftfs.fault_injection.nemesis", "fault_injection"),
-    ("raftfs/fault_injection/simulation/environment/x.py", "from .. import faults", "fault_injection.simulation"),
+    ("tests/fault_injection/checkers/x.py", "import tests.fault_injection.nemesis", "fault_injection"),
+    ("tests/fault_injection/simulation/environment/x.py", "from .. import faults", "fault_injection.simulation"),
     ("cli/terminal/x.py", "import raftfs_cli.commands", "cli"),
     ("cli/commands/files/x.py", "import raftfs_cli.commands.admin", "cli.commands"),
 ]
@@ -83,14 +85,14 @@ ALLOWED = [
 @pytest.fixture
 def skeleton(tmp_path: Path) -> Path:
     (tmp_path / ".importlinter").write_text((ROOT / ".importlinter").read_text())
-    for name in (found.relative_to(ROOT) for top in ("cli", "raftfs") for found in (ROOT / top).rglob("*.py")):
+    for name in (found.relative_to(ROOT) for top in CHECKED for found in (ROOT / top).rglob("*.py")):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
+    (tmp_path / "tests/__init__.py").touch()
     (tmp_path / "raftfs/models/__init__.py").write_text("import pydantic\n")
     (tmp_path / "raftfs/server/consensus/core/engine.py").write_text("import pysyncobj\n")
     (tmp_path / "raftfs/fsspec/x.py").write_text("import fsspec\n")
     (tmp_path / "raftfs/__init__.py").write_text("lazy import raftfs.client\n")
-    (tmp_path / "raftfs/testing/__init__.py").write_text("lazy import raftfs.fault_injection.simulation\n")
     (tmp_path / "raftfs/django.py").write_text("import django\n")
     (tmp_path / "raftfs/interfaces/csi/x.py").write_text("import grpclib\n")
     (tmp_path / "raftfs_cli").symlink_to("cli")

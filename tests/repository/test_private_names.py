@@ -16,8 +16,6 @@ import pytest
 from raftfs.server.consensus.core.engine import PRIVATE_NAMES as PYSYNCOBJ_NAMES
 from tests.support.repository import ROOT
 
-_SIMULATION = "raftfs/fault_injection/simulation"
-
 REVIEWED = {
     # Unlike ``get_running_loop``, it raises no RuntimeError that could be confused with one from a signal handler.
     "raftfs/client/": {"_get_running_loop"},
@@ -36,17 +34,6 @@ REVIEWED = {
         "_onNodeDisconnected",
     },
     "raftfs/server/state/storage/read_hooks.py": {"_sqlite3"},
-    # No server runs the simulation, and its quick seeds are part of ``make test``.
-    f"{_SIMULATION}/": {"_log_destroy_pending"},
-    f"{_SIMULATION}/environment/event_loop.py": {
-        "_asyncgen_finalizer_hook",
-        "_fut_waiter",
-        "_process_events",
-        "_run_once",
-        "_timer_handle_cancelled",
-        "_write_to_self",
-    },
-    f"{_SIMULATION}/environment/plain_pysyncobj.py": {"_SyncObj__conf", "_SyncObj__raftElectionDeadline"},
 }
 """File or directory → the foreign private names that it may use."""
 

@@ -1,8 +1,8 @@
 """Prunes expendable history without waiting for a shortage."""
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.bucket_history import find_oldest_candidates
 from raftfs.server.state.commands import PruneExpendable
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def prune_expendable_history(cluster: InProcessCluster) -> None:

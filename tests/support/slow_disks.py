@@ -6,8 +6,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from raftfs.fault_injection.slow_disk import FAST, DiskModel, SlowDisk, SlowDiskError
 from raftfs.testing import LocalCluster
+from tests.fault_injection.slow_disk import FAST, DiskModel, SlowDisk, SlowDiskError
 from tests.support.clusters import run_cluster
 from tests.support.host_resources import skip_unsupported
 from tests.support.sandbox import as_root

@@ -9,14 +9,6 @@ from typing import Any
 from raftfs.common.disk.space import Space
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import MemberConfig, NodeConfig
-from raftfs.fault_injection.in_memory.fakes import (
-    FakeConsensus,
-    FakeLog,
-    FakeNetwork,
-    FakeTransport,
-    FakeVolume,
-    ManualClock,
-)
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import ReadOptions, Service, WriteOptions
@@ -24,6 +16,14 @@ from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Code, CommitFile, Result, Stat
+from tests.fault_injection.in_memory.fakes import (
+    FakeConsensus,
+    FakeLog,
+    FakeNetwork,
+    FakeTransport,
+    FakeVolume,
+    ManualClock,
+)
 from tests.support.empty_state import create_state_if_missing
 
 GRACE_S = 100.0

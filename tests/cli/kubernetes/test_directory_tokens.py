@@ -10,9 +10,9 @@ from aiohttp.test_utils import RawTestServer
 
 from raftfs.client import AsyncClient
 from raftfs.errors import Unauthorized
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.csi.kubernetes import Kubernetes, Object
 from raftfs_cli.kubernetes.directory_tokens import reconcile_directory_tokens
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
 
 

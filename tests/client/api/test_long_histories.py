@@ -7,9 +7,9 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.errors import QuotaExceeded
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service.command_weights import HEAVY, MODERATE, weight_of
 from raftfs.server.state import commands as c
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.state.driver import formats_with_rules
 
 

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from raftfs import AsyncClient, limits
 from raftfs.client.http.routing.member_ranking import MemberRanking
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.scripted_server import ScriptedServer, Step
 
 SLOW_S = 0.1

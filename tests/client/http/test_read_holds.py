@@ -15,8 +15,8 @@ from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.download import open_download
 from raftfs.client.http.request import Request
 from raftfs.client.http.transport import Transport
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.fsspec import RaftfsFileSystem
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.three_services import until
 
 DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)

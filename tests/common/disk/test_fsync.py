@@ -15,10 +15,10 @@ import pytest
 from raftfs.common.disk import fsync
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
 from raftfs.server.state.storage.schema import open_reader, translate_error_or_abort
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.host_resources import MIB, skip_unsupported
 from tests.support.small_disks import small_disk

@@ -15,11 +15,11 @@ import pytest
 from raftfs.common.disk.space import Space
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.errors import StorageFull
-from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX, RESERVE_FILES, RESERVE_PIECE_BYTES
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.node import Node
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.fakes import FakeVolume
 from tests.support import small_disks
 from tests.support.host_resources import fill_disk, skip_unsupported
 from tests.support.no_fallocate_disk import no_fallocate_disk

@@ -15,7 +15,7 @@ from raftfs.common.http import HttpMetrics
 from raftfs.common.http.admission.class_queue import QUEUE_WAIT_S_MAX
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy
-from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from tests.fault_injection.simulation.environment.event_loop import SimLoop
 
 SMALL, MEDIUM, LARGE = 4096, 256 * 1024, 8 * 1024 * 1024
 STEP_S = 0.02

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from raftfs.common.outgoing.webhook import Webhook
-from raftfs.fault_injection.nemesis.operations import ClientResults
-from raftfs.fault_injection.nemesis.s3_reads import S3Gateways, S3Reader
 from raftfs.interfaces.csi.kubernetes import Kubernetes
+from tests.fault_injection.nemesis.operations import ClientResults
+from tests.fault_injection.nemesis.s3_reads import S3Gateways, S3Reader
 
 RetryLoop = Callable[[str, Path], Coroutine[Any, Any, None]]
 

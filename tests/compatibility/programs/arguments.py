@@ -13,7 +13,7 @@ import raftfs.testing
 
 def names() -> None:
     print(raftfs.errors.NotFound, raftfs.config.MemberConfig, raftfs.models.Entry, raftfs.limits.PATH_BYTES_MAX)
-    print(raftfs.client.options.Options, raftfs.testing.Simulation)
+    print(raftfs.client.options.Options, raftfs.testing.LocalCluster)
     raftfs.conect()  # rejected
     print(raftfs.NotFound)  # rejected
     print(raftfs.MemberConfig)  # rejected

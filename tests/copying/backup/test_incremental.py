@@ -20,12 +20,12 @@ from raftfs.copying.backup.archive.manifest import EntryLine, SegmentLine, Versi
 from raftfs.copying.backup.archive.store import BackupDirectory, object_path
 from raftfs.copying.backup.creating.base_backup import BaseBackup
 from raftfs.copying.replication import follow
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.server.state.commands import Prune, SetClock, SwitchFormat
 from tests.copying.backup.builders import read_local_files
 from tests.copying.backup.operations import REJECTIONS, TOP_LEVEL, change_randomly, passes_verification, restore
 from tests.copying.portable.conftest import Clusters
+from tests.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
 
 
 def describe_backup(directory: Path) -> dict[str, Any]:

@@ -12,7 +12,7 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
 from raftfs.errors import Conflict, InvalidRequest
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def reports(client: AsyncClient) -> list[dict[str, Any]]:

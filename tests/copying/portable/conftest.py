@@ -11,7 +11,7 @@ from raftfs import AsyncClient
 from raftfs.common.net.tokens import digest_of, make_token
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 ROOT_TOKEN = make_token()
 

@@ -19,12 +19,12 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration, write_snapshot
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Code, Envelope, encode
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 POLICY = (
     '{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}]}'

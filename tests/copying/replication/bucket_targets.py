@@ -10,9 +10,9 @@ from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.copying.replication import ScheduledRateLimit
 from raftfs.copying.replication.bucket import Bucket, follow_to_bucket
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.copying.replication.fake_s3_provider import running_provider
 from tests.copying.replication.standby_checker import read_tree
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 ONE_CHUNK_ONLY = [ScheduledRateLimit(10)]  # the first chunk is sent immediately; a second would wait for days
 

@@ -9,9 +9,9 @@ from raftfs.client import AsyncClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying import backup
 from raftfs.copying.replication import ScheduledRateLimit, follow
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.commands import SwitchFormat
 from tests.copying.replication.standby_checker import read_tree, wait_for_status
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
 
 

@@ -3,8 +3,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.copying.replication.clusters import ClusterFactory
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 @pytest.fixture

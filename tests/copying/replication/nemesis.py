@@ -23,14 +23,14 @@ from pathlib import Path
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import read_status
-from raftfs.fault_injection.nemesis.faults import Nemesis
-from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
-from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
-from raftfs.fault_injection.nemesis.observer import ClusterObserver
-from raftfs.fault_injection.nemesis.schedule import generate_schedule
-from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
 from raftfs.testing.processes import raftfs_command, raftfs_environment, spawn
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, StandbyChecker, add_random_operation, read_tree
+from tests.fault_injection.nemesis.faults import Nemesis
+from tests.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
+from tests.fault_injection.nemesis.network import HUB, NamespaceNetwork
+from tests.fault_injection.nemesis.observer import ClusterObserver
+from tests.fault_injection.nemesis.schedule import generate_schedule
+from tests.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
 
 NODES = ("n1", "n2", "n3")
 REPLICATORS = ("r1", "r2")

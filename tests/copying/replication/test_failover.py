@@ -10,9 +10,9 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote, read_status, switch_over
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.copying.replication.site_contents import read_files
 from tests.copying.replication.standby_checker import catch_up, changes_since, read_tree
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def test_replication_stops_when_the_standby_is_promoted(sites):

@@ -11,7 +11,6 @@ from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
 from raftfs.copying.replication import ScheduledRateLimit, follow, promote
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.commands import NominatedVersion, Prune, PruneExpendable
 from raftfs.server.state.rules import RULES
 from tests.copying.replication.site_contents import read_histories
@@ -24,6 +23,7 @@ from tests.copying.replication.standby_checker import (
     read_tree,
     wait_for_status,
 )
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 @pytest.fixture

@@ -12,12 +12,12 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import fail_back, follow, read_status, switch_over
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.copying.replication import bucket_targets
 from tests.copying.replication.bucket_targets import provider, random_bytes, target  # noqa: F401
 from tests.copying.replication.site_contents import LONG, write_long_path
 from tests.copying.replication.standby_checker import catch_up, read_tree
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 # ruff: noqa: F811
 

@@ -11,11 +11,11 @@ from raftfs import ObjectLockRequest, errors, limits
 from raftfs.client import AsyncClient
 from raftfs.copying.replication import fail_back, promote, purge_withheld, read_status, restore_withheld, switch_over
 from raftfs.copying.replication.target import Standby
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.server.state.commands import Prune
 from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, catch_up, left_out, replicating
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.counting_relay import CountingRelay
 
 RETENTION = ObjectLockRequest(mode="compliance", retain_until_ms=int(time.time() + 7200) * 1000)

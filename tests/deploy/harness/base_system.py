@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
+from tests.fault_injection.nemesis.machine import CannotRun, run_program
 
 CACHE: Final = Path("/var/cache/raftfs-deploy-test")
 SUITE: Final = os.environ.get("RAFTFS_TEST_DEBIAN", "bookworm")

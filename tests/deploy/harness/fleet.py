@@ -17,10 +17,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_program
-from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR, CACHE, ensure_rootfs
+from tests.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_program
+from tests.fault_injection.nemesis.network import HUB, NamespaceNetwork
 
 TOOL: Final = ResourceNaming(CACHE / "runs", "rfd")
 PACKAGE_BY_PROGRAM: Final = {

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 import raftfs
-from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import base_system
+from tests.fault_injection.nemesis.machine import CannotRun
 from tests.support.next_release import NEXT_EDITS, SourceEdit, build_release
 from tests.support.releases import PREVIOUS, extract_files, has_release
 from tests.support.repository import ROOT

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
-from raftfs.fault_injection.nemesis.operations import ClientResults
+from tests.fault_injection.checkers.linearizability import check, find_revision_violations
+from tests.fault_injection.nemesis.operations import ClientResults
 
 _SHOWN_MAX = 5
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
 from raftfs import AsyncClient
-from raftfs.fault_injection.checkers import history
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.fleet import Fleet
 from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, SETTLE_S_MAX, CheckFailed, ManagedCluster
@@ -19,6 +18,7 @@ from tests.deploy.harness.wheels import Wheels, copy_release
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
 from tests.deploy.scenario.traffic import ClusterEndpoints, Interruption, Traffic
+from tests.fault_injection.checkers import history
 
 OPERATIONS_PER_S_MIN: Final = 5.0  # the clients reach about 20
 _INTERRUPTION_S_MAX: Final = 60.0  # of writes or reads, in a phase without a deliberate outage

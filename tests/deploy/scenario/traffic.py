@@ -17,11 +17,11 @@ from typing import Final
 
 from raftfs import AsyncClient
 from raftfs.errors import RaftfsError
-from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.nemesis import bodies
-from raftfs.fault_injection.nemesis.clients import Workload
-from raftfs.fault_injection.nemesis.observer import ClusterObserver
-from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingClient
+from tests.fault_injection.checkers import history as h
+from tests.fault_injection.nemesis import bodies
+from tests.fault_injection.nemesis.clients import Workload
+from tests.fault_injection.nemesis.observer import ClusterObserver
+from tests.fault_injection.nemesis.operations import ClientResults, RecordingClient
 
 CLIENTS: Final = 4
 REGISTER: Final = "/register"

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.csi.volume_store import VolumeStore
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
 
 

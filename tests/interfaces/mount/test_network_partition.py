@@ -12,8 +12,8 @@ import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
-from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
+from tests.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
+from tests.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster

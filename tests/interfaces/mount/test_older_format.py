@@ -5,7 +5,7 @@ from pathlib import Path
 
 from raftfs import Client
 from raftfs.common.disk.file_attributes import read_attributes
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 
 

@@ -13,10 +13,10 @@ from raftfs import AsyncClient
 from raftfs.client.options import Options
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.frontend import Frontend
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.idle_time import paced, run_in_idle_time
 from tests.support.ports import free_address
 

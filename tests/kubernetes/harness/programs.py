@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun
+from tests.fault_injection.nemesis.machine import CannotRun
 
 _INSTALLED: Final = Path(sys.prefix, "clients")
 CNI_PLUGINS: Final = _INSTALLED / "containerd/usr/lib/cni"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun
+from tests.fault_injection.nemesis.machine import CannotRun
 from tests.kubernetes.harness import node, programs
 from tests.support.repository import ROOT
 

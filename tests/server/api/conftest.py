@@ -4,7 +4,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 from tests.support.empty_state import create_state_if_missing
 

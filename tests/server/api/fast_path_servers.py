@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.common.http import HttpServer
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall, FastPathHandler
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 requires_fast_path = pytest.mark.skipif(os.environ.get(FAST_PATH_VARIABLE) == "off", reason="the lanes are closed")
 

@@ -14,11 +14,11 @@ from raftfs.client import AsyncClient
 from raftfs.client.doctor import diagnose
 from raftfs.common.net.addresses import split_address
 from raftfs.diagnosis import diagnose_cluster
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ClusterStatus
 from raftfs.server.state.commands import Envelope, ReportReplicationLag, SetLifecycle, encode
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.standby_markers import Lag
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def test_node_and_client_report_the_same_problems(tmp_path: Path, http: aiohttp.ClientSession) -> None:

@@ -7,12 +7,12 @@ import pytest
 
 from raftfs.common.buckets import BucketConfiguration, PublicAccessBlock
 from raftfs.errors import Unauthorized
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import ReadOptions
 from raftfs.server.service.public_shares import PublicRead
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Envelope, encode
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 TARGETS = (

@@ -30,9 +30,9 @@ from raftfs.common.protocol.multiplexing_protocol import (
     FramedResponse,
     encode_headers,
 )
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.fast_path_servers import CountingFastPath, exchange, requires_fast_path, server_pair
 from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 from tests.support.raw_http import request

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service.cluster.disk_advice import SharedFiles, advise
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 @pytest.mark.parametrize("version", [1, 4])

@@ -20,9 +20,9 @@ from raftfs.common.net.tokens import make_token
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.errors import AlreadyExists, ObjectLockNotEnabled, Unavailable
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ObjectLockRequest
 from raftfs.server.api.fast_path import _parse_put_headers
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.fast_path_servers import requires_fast_path, server_pair
 from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 from tests.support.three_services import until

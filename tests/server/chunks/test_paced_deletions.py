@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from raftfs.common.disk import fsync
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.chunks import ChunkStore, hash_chunk
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.server.chunks.store_probes import GRACE_S, Clock, collect
 
 

@@ -10,11 +10,11 @@ import pytest
 from raftfs import limits
 from raftfs.common.limit_waits import waits_at
 from raftfs.errors import Unavailable
-from raftfs.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from raftfs.server.consensus import FollowerBehind, MovableRead
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.messages import ReadIndexAnswer
+from tests.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from tests.server.consensus.harness.members import MemberGroup, running_members
 
 ROUND_TRIP_S = 0.1

@@ -10,13 +10,13 @@ from typing import NamedTuple
 
 import pytest
 
-from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus import Consensus
 from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Code, CommitFile, Envelope, encode
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state_applier import StateApplier
+from tests.fault_injection.overrides import override
 from tests.server.consensus.harness.members import MemberGroup, running_members
 from tests.server.state.driver import open_test_machine
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.config import RaftTimes
-from raftfs.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.raft_state import RaftContext, RaftState
 from raftfs.server.consensus.tick_scheduler import TickScheduler
+from tests.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from tests.server.consensus.harness.members import FAST_TIMES, running_members
 
 TIMES = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)

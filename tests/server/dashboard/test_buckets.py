@@ -12,8 +12,8 @@ from selenium.webdriver.common.keys import Keys
 from raftfs import AsyncClient, CorsRule, HistoryPolicy, PublicAccessBlock
 from raftfs.client import Client
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import (
     axe_violations,

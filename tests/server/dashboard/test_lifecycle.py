@@ -8,11 +8,11 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.client import AsyncClient, Client
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.server.state import lifecycle_records
 from raftfs.server.state.commands import Envelope, SetLifecycle, encode
 from raftfs.testing import LocalCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import axe_violations, log_in
 from tests.server.dashboard.layout_checks import OVERFLOW_PIXELS

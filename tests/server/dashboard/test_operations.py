@@ -14,8 +14,8 @@ from selenium.webdriver.common.keys import Keys
 
 from raftfs.client import AsyncClient, Client, connect
 from raftfs.copying import backup
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import fill, log_in, submit
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS

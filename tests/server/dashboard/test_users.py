@@ -14,8 +14,8 @@ from raftfs import AsyncClient
 from raftfs.client import Client
 from raftfs.common.net.tokens import s3_token
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import axe_violations, log_in, log_out, s3_client, submit, wait_for_dialog_to_close
 from tests.server.dashboard.layout_checks import OVERFLOWING, TOO_SMALL_TARGETS

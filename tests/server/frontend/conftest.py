@@ -6,8 +6,8 @@ import aiohttp
 import pytest
 
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.empty_state import create_state_if_missing
 from tests.support.ports import free_address
 

@@ -10,8 +10,8 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ClusterStatus
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import ScriptedNode, never_respond
 

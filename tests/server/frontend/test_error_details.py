@@ -10,7 +10,7 @@ import pytest
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.http.responses import parse_error
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.fast_path_servers import PUT_VARIANTS, requires_fast_path
 from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 

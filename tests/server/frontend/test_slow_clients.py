@@ -13,8 +13,8 @@ import pytest
 from raftfs import limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.net.spool import ALL_SPOOLS
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend.resumable_put import PART_MEMORY
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.support.slow_http import start_request
 from tests.support.three_services import until

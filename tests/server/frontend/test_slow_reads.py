@@ -12,7 +12,7 @@ from yarl import URL
 
 from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 from tests.support.three_services import until

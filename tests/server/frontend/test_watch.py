@@ -13,10 +13,10 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.errors import InvalidRequest, Pruned
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import WATCH_HEARTBEAT_S
 from raftfs.models import WatchEvent
 from raftfs.server.state.rules import RULES
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def read_sse_blocks(response: aiohttp.ClientResponse, number: int) -> list[dict[str, str]]:

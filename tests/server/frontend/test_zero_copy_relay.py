@@ -7,7 +7,7 @@ import os
 import aiohttp
 import pytest
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits
 from raftfs.common.disk.space import Space
-from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.cluster.disk_capacity import needs_free_space
 from raftfs.server.service.repair.log_retention import LogRetention
@@ -28,6 +27,7 @@ from raftfs.server.state.commands import (
     Undelete,
     UploadBegin,
 )
+from tests.fault_injection.in_memory.fakes import FakeTransport
 from tests.server.service.disk_space import BIG, make_disks_full, poll_free_space
 from tests.server.service.placed_chunks import set_placement
 from tests.support.host_resources import fill_disk, skip_unsupported

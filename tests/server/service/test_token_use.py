@@ -3,12 +3,12 @@
 import pytest
 
 from raftfs.errors import RaftfsError
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import Service
 from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Grant, SetClock, TokenCreate, TokenRevoke
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.three_services import FakeCluster, fake_cluster
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 

@@ -8,7 +8,6 @@ from typing import Any, Self
 import msgspec
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, ReclaimProgress, StateMachine
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import ChunkRef, Code, Command, CommitFile, Envelope, Page, Result, Stat, encode
@@ -20,6 +19,7 @@ from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.tables.patches import read_content
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.support.empty_state import create_state_if_missing
 
 FINGERPRINT = b"a request"

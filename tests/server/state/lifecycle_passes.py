@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state.commands import Code, Expire, MakeDirectory, Result, SetLifecycle
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver
 
 HOUR_MS = 3_600_000

@@ -7,10 +7,10 @@ from typing import get_args
 
 import pytest
 
-from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import BaseCommand, Standby, added_fields
+from tests.fault_injection.simulation.planted.handler_table import handlers_of
 
 COMMANDS = get_args(c.Command)
 NEW_COMMAND = """

@@ -9,10 +9,10 @@ from contextlib import closing
 import pytest
 
 import raftfs.server.state
-from raftfs.fault_injection.simulation.checks.tables import INVARIANTS, find_violations
 from raftfs.server.state import DefaultRetention
 from raftfs.server.state import commands as c
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from tests.fault_injection.simulation.checks.tables import INVARIANTS, find_violations
 from tests.server.state.driver import CheckedDriver, chunk
 from tests.server.state.versioning.support import must, versioned_bucket
 

@@ -18,7 +18,6 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
-from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state import AppliedLogPosition, Reader, StateMachine
 from raftfs.server.state.commands import (
@@ -45,6 +44,7 @@ from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state_applier import StateApplier
+from tests.fault_injection.simulation.planted.handler_table import handlers_of
 from tests.server.state.driver import CheckedDriver, Driver, chunk
 from tests.server.state.table_dump import all_rows
 from tests.support.stages import quick_first

@@ -14,10 +14,6 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftfs.errors import Pruned
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
-from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
-from raftfs.fault_injection.simulation.planted.protection_faults import ignore
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Append,
@@ -39,6 +35,10 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.queries.protection import Deletion, Protection
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
+from tests.fault_injection.simulation.planted.handler_table import handlers_of
+from tests.fault_injection.simulation.planted.protection_faults import ignore
 from tests.server.state.reference_model.comparison import Comparison, open_with_small_prune_steps
 from tests.server.state.reference_model.random_histories import run_random_history
 from tests.support.stages import quick_first

@@ -10,14 +10,14 @@ import pytest
 from raftfs.common.buckets import BucketConfiguration
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import StorageFull
-from raftfs.fault_injection.overrides import override
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state_applier import StateApplier
+from tests.fault_injection.overrides import override
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, formats_with_rules
 from tests.server.state.table_dump import all_rows
 from tests.support.seeds import choose_seed

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.overrides import override
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.overrides import override
 from tests.support.stages import quick_first
 from tests.system.simulation.state_search import StateSearch
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.overrides import overridden
 from raftfs.server.state import commands as c
+from tests.fault_injection.overrides import overridden
 from tests.server.state.driver import Driver
 
 

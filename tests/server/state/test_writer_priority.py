@@ -3,10 +3,10 @@
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from raftfs.fault_injection.overrides import overridden
 from raftfs.server.state import writer_priority
 from raftfs.server.state.writer_priority import LowPriorityWork, WriterActivity
 from raftfs.server.state_applier import StateApplier
+from tests.fault_injection.overrides import overridden
 from tests.server.state.driver import Driver
 
 

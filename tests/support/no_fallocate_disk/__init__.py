@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
-from raftfs.fault_injection.powercut.disk import require_root_and_fuse
+from tests.fault_injection.nemesis.machine import CannotRun, run_program
+from tests.fault_injection.powercut.disk import require_root_and_fuse
 from tests.support.host_resources import skip_unsupported
 
 

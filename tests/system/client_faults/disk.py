@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
-from raftfs.fault_injection.nemesis.machine import run_program
+from tests.fault_injection.nemesis.machine import run_program
 
 _EXT4_IOC_SHUTDOWN: Final = 0x8004587D
 _COMMIT_JOURNAL: Final = 1  # names survive, but not the data in the page cache

@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
-from raftfs.fault_injection.nemesis.machine import CannotRun
 from raftfs.testing import LocalCluster
+from tests.fault_injection.nemesis.machine import CannotRun
 from tests.support.host_resources import skip_unsupported
 from tests.support.seeds import choose_seed
 from tests.support.stages import quick_first

@@ -10,13 +10,13 @@ import aiohttp
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import MemberConfig, NodeConfig, RaftTimes
-from raftfs.fault_injection.overrides import override
-from raftfs.fault_injection.slow_disk import SlowDisk
 from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.node import Node
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Transaction
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.overrides import override
+from tests.fault_injection.slow_disk import SlowDisk
 from tests.support.clusters import NO_ELECTIONS, SMALL_RESERVE_BYTES, WAIT_S_MAX
 from tests.support.polling import until
 from tests.support.sandbox import as_root

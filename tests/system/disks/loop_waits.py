@@ -13,8 +13,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from raftfs.fault_injection.slow_disk import SlowDisk
-from raftfs.fault_injection.slow_disk.model import STEP_S_MAX
+from tests.fault_injection.slow_disk import SlowDisk
+from tests.fault_injection.slow_disk.model import STEP_S_MAX
 
 _STEP_S = 0.001
 _SAMPLE_S = 0.05

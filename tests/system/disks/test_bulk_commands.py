@@ -16,10 +16,10 @@ from raftfs.common.buckets import BucketConfiguration
 from raftfs.common.disk import portability
 from raftfs.common.disk.cache_probe import sample_uncached_pages
 from raftfs.common.http import header_names
-from raftfs.fault_injection.slow_disk import CLOUD_VOLUME, FAST, HARD_DISK, SlowDisk
 from raftfs.server.state import commands as c
 from raftfs.server.state.rehearsal import Rehearser
 from raftfs.testing import LocalCluster
+from tests.fault_injection.slow_disk import CLOUD_VOLUME, FAST, HARD_DISK, SlowDisk
 from tests.server.state.driver import Driver
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.polling import wait_for

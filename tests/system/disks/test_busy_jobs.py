@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.overrides import overridden, override
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.node import Node
 from raftfs.server.service.proposals import StateTimeAnchor
 from raftfs.server.state.commands import UploadBegin
+from tests.fault_injection.overrides import overridden, override
 from tests.support.clusters import WAIT_S_MAX
 from tests.support.polling import until
 from tests.system.disks.cold_cluster import ColdCluster, run_cold_cluster

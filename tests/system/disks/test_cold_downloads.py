@@ -13,12 +13,12 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable
-from raftfs.fault_injection.slow_disk import TEN_MB_PER_S, SlowDisk
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.local_replica.chunks import LocalChunks
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits, PieceRange, PieceReader
 from raftfs.server.state.tables.pieces import ContentPiece
+from tests.fault_injection.slow_disk import TEN_MB_PER_S, SlowDisk
 from tests.support.clusters import wait_until
 from tests.support.host_resources import MIB
 from tests.support.slow_disks import run_cluster_on_slow_disks, slow_disk

@@ -11,9 +11,9 @@ import pytest
 
 from raftfs import limits
 from raftfs.common.protocol.routes import ROUTES
-from raftfs.fault_injection.overrides import overridden, override
 from raftfs.server.state import machine
 from raftfs.server.state.reads.entries import stat_path
+from tests.fault_injection.overrides import overridden, override
 from tests.support.clusters import WAIT_S_MAX
 from tests.support.polling import until
 from tests.system.disks.cold_cluster import ColdCluster, run_cold_cluster

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.slow_disk import DiskModel
+from tests.fault_injection.slow_disk import DiskModel
 from tests.support.slow_disks import run_cluster_on_slow_disks
 
 pytestmark = pytest.mark.deep

@@ -8,13 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from raftfs.common.disk import fsync
-from raftfs.fault_injection.slow_disk import TEN_MB_PER_S
+from tests.fault_injection.slow_disk import TEN_MB_PER_S
 from tests.support.polling import wait_for
 from tests.support.slow_disks import slow_disk
 
 KILLED_OWNER = """
 import os, pathlib, sys
-from raftfs.fault_injection.slow_disk import SlowDisk
+from tests.fault_injection.slow_disk import SlowDisk
 disk = SlowDisk(pathlib.Path(sys.argv[1]))
 print(disk.device, flush=True)
 (disk.path / "file").write_text("not yet on the disk")

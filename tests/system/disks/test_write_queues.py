@@ -14,14 +14,14 @@ from raftfs import limits
 from raftfs.common.disk.spill import write_blocks
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.buffers import new_buffer
-from raftfs.fault_injection.overrides import overridden
-from raftfs.fault_injection.slow_disk import FAST, TEN_MB_PER_S, DiskModel, SlowDisk
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDownload
 from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo
 from raftfs.server.state import commands as c
 from raftfs.server.state import copy_database
 from raftfs.testing import LocalCluster
+from tests.fault_injection.overrides import overridden
+from tests.fault_injection.slow_disk import FAST, TEN_MB_PER_S, DiskModel, SlowDisk
 from tests.server.state.driver import Driver
 from tests.support.clusters import NO_ELECTIONS, run_cluster, wait_until
 from tests.support.host_resources import MIB

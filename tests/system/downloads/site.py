@@ -15,10 +15,10 @@ import tomli_w
 from botocore.config import Config
 
 from raftfs import Client
-from raftfs.fault_injection.nemesis.credentials import Credentials
-from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn
+from tests.fault_injection.nemesis.credentials import Credentials
+from tests.fault_injection.nemesis.network import NamespaceNetwork
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS, SMALL_RESERVE_BYTES, wait_until
 
 MIB = 1024 * 1024

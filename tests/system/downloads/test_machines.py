@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from raftfs.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up, run_program
-from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
+from tests.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up, run_program
+from tests.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.support.clusters import wait_until
 from tests.support.releases import extract_release
 from tests.system.downloads.site import GATEWAYS, MIB, NODES, OLDEST_FORMAT, Site

@@ -7,10 +7,10 @@ import time
 from collections.abc import Callable
 
 from raftfs.common.http import header_names
-from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.checkers.history import NEVER, Operation
-from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.testing import LocalCluster
+from tests.fault_injection.checkers import history as h
+from tests.fault_injection.checkers.history import NEVER, Operation
+from tests.fault_injection.checkers.linearizability import check, find_revision_violations
 from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import HttpResponse, get, put
 from tests.support.write_ledger import classify

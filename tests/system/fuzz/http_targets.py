@@ -12,8 +12,8 @@ from typing import Any
 from raftfs.client import AsyncClient
 from raftfs.config import AuthConfig, FrontendConfig
 from raftfs.errors import RaftfsError
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.ports import free_address
 from tests.support.raw_http import RawResponse, read_response
 from tests.support.scripted_server import ScriptedServer, raw

@@ -24,14 +24,6 @@ from raftfs.common.net.paced_connection import PacedConnection
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import NodeConfig
 from raftfs.errors import DataTooNew, InvalidRequest, RaftfsError
-from raftfs.fault_injection.in_memory.fakes import (
-    FakeConsensus,
-    FakeLog,
-    FakeNetwork,
-    FakeTransport,
-    FakeVolume,
-    ManualClock,
-)
 from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 from raftfs.models import ClusterStatus, Entry, EntryList
 from raftfs.server.chunks import DIGEST_BYTES, ChunkStore, hash_chunk
@@ -46,6 +38,14 @@ from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import encode
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.listings import list_entries
+from tests.fault_injection.in_memory.fakes import (
+    FakeConsensus,
+    FakeLog,
+    FakeNetwork,
+    FakeTransport,
+    FakeVolume,
+    ManualClock,
+)
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
 from tests.support.ports import free_address

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.nemesis import bodies, clock
-from raftfs.fault_injection.nemesis.command import main
-from raftfs.fault_injection.nemesis.schedule import DEFAULT_KINDS, generate_schedule
+from tests.fault_injection.checkers import history as h
+from tests.fault_injection.nemesis import bodies, clock
+from tests.fault_injection.nemesis.command import main
+from tests.fault_injection.nemesis.schedule import DEFAULT_KINDS, generate_schedule
 
 NODES = ["n1", "n2", "n3"]
 
@@ -71,10 +71,10 @@ def test_invalid_options_are_rejected(arguments: list[str], capsys: pytest.Captu
     with pytest.raises(SystemExit) as rejected:
         main(arguments)
     assert rejected.value.code == 2
-    assert "usage: raftfs-nemesis" in capsys.readouterr().err
+    assert "usage: python -m tests.fault_injection.nemesis" in capsys.readouterr().err
 
 
 def test_report_is_json_serializable() -> None:
-    from raftfs.fault_injection.nemesis import Report
+    from tests.fault_injection.nemesis import Report
 
     assert json.loads(json.dumps(Report(1, 180, 3).as_json()))["seed"] == 1

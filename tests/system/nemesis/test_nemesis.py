@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.nemesis import Options, Report, clock, run
-from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, find_libfaketime
-from raftfs.fault_injection.nemesis.schedule import FaultKind
-from raftfs.fault_injection.nemesis.trial import NO_LOCAL_READS
+from tests.fault_injection.nemesis import Options, Report, clock, run
+from tests.fault_injection.nemesis.machine import NEMESIS_SCOPE, find_libfaketime
+from tests.fault_injection.nemesis.schedule import FaultKind
+from tests.fault_injection.nemesis.trial import NO_LOCAL_READS
 
 BROKEN = Path(__file__).parent / "broken"
 

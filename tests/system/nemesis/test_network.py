@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from raftfs.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up
-from raftfs.fault_injection.nemesis.network import NamespaceNetwork
+from tests.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up
+from tests.fault_injection.nemesis.network import NamespaceNetwork
 
 pytestmark = pytest.mark.deep
 

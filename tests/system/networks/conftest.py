@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
-from raftfs.fault_injection.nemesis.network import NamespaceNetwork
+from tests.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
+from tests.fault_injection.nemesis.network import NamespaceNetwork
 from tests.support.host_resources import skip_unsupported
 from tests.system.downloads.site import NODES, Site
 

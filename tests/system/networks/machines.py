@@ -4,9 +4,9 @@ import json
 import subprocess
 from typing import Any
 
-from raftfs.fault_injection.nemesis.machine import run_program
-from raftfs.fault_injection.nemesis.network import HUB
 from raftfs.testing.processes import raftfs_command
+from tests.fault_injection.nemesis.machine import run_program
+from tests.fault_injection.nemesis.network import HUB
 from tests.system.downloads.site import NODES, Site
 
 

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.testing.processes import raftfs_command
+from tests.fault_injection.nemesis.network import NamespaceNetwork
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.system.downloads.site import MIB, NODES, Site

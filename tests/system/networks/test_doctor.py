@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftfs.fault_injection.nemesis.network import NamespaceNetwork
+from tests.fault_injection.nemesis.network import NamespaceNetwork
 from tests.system.downloads.site import MIB, NODES, Site
 from tests.system.networks.machines import doctor, drop_incoming, network_findings
 

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from raftfs.fault_injection.slow_disk import HARD_DISK, SlowDisk
+from tests.fault_injection.slow_disk import HARD_DISK, SlowDisk
 from tests.support.host_resources import MIB, skip_unsupported
 from tests.support.slow_disks import slow_disk
 

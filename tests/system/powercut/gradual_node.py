@@ -3,9 +3,9 @@
 import sys
 
 from raftfs import limits
-from raftfs.fault_injection.overrides import overridden
 from raftfs.server.state.upkeep import checkpoint_pacing
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import overridden
 
 MESSAGE = "a gradual checkpoint begins"
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftfs.fault_injection.powercut.image import ROOT_INODE, DiskImage, FileInode
+from tests.fault_injection.powercut.image import ROOT_INODE, DiskImage, FileInode
 
 SEEDS = range(200)
 

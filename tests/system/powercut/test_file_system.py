@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.common.disk.direct_io import try_write_direct
-from raftfs.fault_injection.powercut.disk import PowerCutDisk
+from tests.fault_injection.powercut.disk import PowerCutDisk
 from tests.system.powercut.requirements import NEEDS_ROOT
 
 pytestmark = NEEDS_ROOT

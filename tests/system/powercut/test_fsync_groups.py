@@ -8,9 +8,9 @@ from contextlib import closing
 from pathlib import Path
 
 from raftfs import limits
-from raftfs.fault_injection.powercut.disk import PowerCutDisk
 from raftfs.server.chunks import hash_chunk
 from raftfs.testing.processes import raftfs_environment
+from tests.fault_injection.powercut.disk import PowerCutDisk
 from tests.support.clusters import WAIT_S_MAX
 from tests.system.powercut import group_writer
 from tests.system.powercut.requirements import NEEDS_ROOT

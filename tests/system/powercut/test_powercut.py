@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.nemesis import Report
-from raftfs.fault_injection.nemesis.machine import clean_up
-from raftfs.fault_injection.powercut.run import PowerCutOptions, run
+from tests.fault_injection.nemesis import Report
+from tests.fault_injection.nemesis.machine import clean_up
+from tests.fault_injection.powercut.run import PowerCutOptions, run
 from tests.system.powercut import gradual_node
 from tests.system.powercut.requirements import NEEDS_ROOT
 

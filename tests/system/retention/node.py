@@ -6,10 +6,10 @@ from raftfs import limits
 
 
 def disable_protections() -> None:
-    from raftfs.fault_injection.overrides import override
     from raftfs.server.chunks import ChunkStore
     from raftfs.server.service.garbage_collection.hold_publisher import HoldPublisher
     from raftfs.server.state.queries.protection import Protections
+    from tests.fault_injection.overrides import override
 
     async def publish_nothing(*_arguments, **_options) -> None:
         pass

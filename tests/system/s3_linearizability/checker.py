@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftfs.fault_injection.checkers.history import Operation
-from raftfs.fault_injection.checkers.linearizability import Violation, search
+from tests.fault_injection.checkers.history import Operation
+from tests.fault_injection.checkers.linearizability import Violation, search
 from tests.system.s3_linearizability import model
 
 _CONFIGURATIONS_MAX = 20_000  # a few seconds

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from botocore import exceptions
 
-from raftfs.fault_injection.checkers.history import NEVER, Operation
+from tests.fault_injection.checkers.history import NEVER, Operation
 from tests.support.clusters import wait_until
 from tests.system.s3_linearizability import model
 from tests.system.s3_linearizability.requests import Requests

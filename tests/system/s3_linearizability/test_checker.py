@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from raftfs.fault_injection.checkers.history import NEVER, Operation
 from raftfs.testing import LocalCluster
+from tests.fault_injection.checkers.history import NEVER, Operation
 from tests.support.releases import extract_release
 from tests.support.seeds import next_seed
 from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Self
 
-from raftfs.fault_injection.checkers.linearizability import Undecided
+from tests.fault_injection.checkers.linearizability import Undecided
 from tests.support.clusters import wait_until
 from tests.support.seeds import next_seed
 from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient, Credential, errors
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.issuer import Issuer
 from tests.system.security.token_requests import AUTH, ROOT
 

@@ -13,7 +13,7 @@ from raftfs import AsyncClient, errors
 from raftfs.common.permissions import ACTIONS
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.protocol.routes import ROUTES
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.canary_cluster import CANARIES, Caller, CanaryCluster, plant_canaries
 from tests.system.security.route_table import Body, fill_in, rows_of
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse

@@ -9,10 +9,10 @@ import aiohttp
 import pytest
 
 from raftfs import errors, limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service.caller import Caller
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Grant
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.three_services import until
 from tests.system.security.canary_cluster import TUS
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send

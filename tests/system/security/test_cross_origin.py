@@ -10,8 +10,8 @@ import pytest
 from raftfs import AsyncClient
 from raftfs.common.net.tls import client_context
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.ports import free_address
 from tests.system.security.nodes import tls_cluster
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse, send

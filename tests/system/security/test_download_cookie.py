@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 

@@ -19,7 +19,6 @@ from raftfs.common.http import HttpServer
 from raftfs.common.http.error_disclosure import Disclosure, redact_error
 from raftfs.common.protocol.routes import ROUTES, RequiredAccess
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
@@ -27,6 +26,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.canary_cluster import CANARIES, TUS, CanaryCluster, plant_canaries
 from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse

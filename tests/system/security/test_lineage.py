@@ -13,7 +13,7 @@ from raftfs.copying.portable.configuration import compare
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send, sha256
 
 SECRET = "s" * 40

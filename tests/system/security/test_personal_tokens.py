@@ -13,9 +13,9 @@ from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.common.net.tokens import digest_of
 from raftfs.copying.replication import promote
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
 from tests.copying.replication.standby_checker import catch_up
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.sign_in_site import Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 

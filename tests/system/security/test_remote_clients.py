@@ -10,9 +10,9 @@ from raftfs.common.net.tls import client_context
 from raftfs.common.net.tokens import make_token
 from raftfs.config import FrontendConfig, FrontendTLS
 from raftfs.errors import TooManyRequests
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT, send
 from tests.system.tls.invalid_certificates import valid_certificate
 

@@ -16,9 +16,9 @@ import pytest
 
 from raftfs.common.protocol.routes import ROUTES, RequiredAccess, Route, find_route
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.canary_cluster import CANARIES, ROLES, Caller, CanaryCluster, plant_canaries
 from tests.system.security.route_table import TABLE, Row, fill_in, rows_of
 from tests.system.security.token_requests import AUTH, HttpResponse

@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from raftfs.config import AuthConfig, FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.raw_http import send_raw
 from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse, send

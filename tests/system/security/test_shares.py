@@ -11,8 +11,8 @@ import pytest
 from raftfs import AsyncClient, errors
 from raftfs.client.legacy import revoke_token_and_its_shares
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import StateMachine
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.three_services import until
 from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send

@@ -13,11 +13,11 @@ from raftfs import Credential, errors, limits
 from raftfs.client.doctor import diagnose
 from raftfs.client.http.request import Request, json_request
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.monitoring import HealthReport
 from raftfs.models.sign_in import Binding, BindingRequest
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.issuer import DISCOVERY, Issuer, new_key
 from tests.system.security.sign_in_site import FLOW, Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH, ROOT

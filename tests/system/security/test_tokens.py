@@ -11,10 +11,10 @@ from raftfs import AsyncClient, errors
 from raftfs.common.http import Request, Response
 from raftfs.common.net.tokens import make_token, read_or_create_token
 from raftfs.config import FrontendConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.server.service.caller import Caller
 from raftfs.server.state.commands import ChunkRef, CommitFile, Grant, UploadAbort, UploadBegin, UploadChunk
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.ports import free_address
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 

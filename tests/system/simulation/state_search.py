@@ -14,14 +14,6 @@ from raftfs import limits
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import DataTooNew
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
-from raftfs.fault_injection.simulation.checks.read_holds import ReadHoldChecker
-from raftfs.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
-from raftfs.fault_injection.simulation.checks.standby import StandbyChecker
-from raftfs.fault_injection.simulation.checks.versions import VersionChecker
-from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
-from raftfs.fault_injection.simulation.workloads.command_generators import GENERATORS, CommandSource, replicate
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.files.snapshots import load_snapshots
@@ -34,6 +26,14 @@ from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChan
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 from raftfs.server.state.version_tables.read_holds import load_read_holds
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation.checks.authorship import AuthorshipChecker
+from tests.fault_injection.simulation.checks.read_holds import ReadHoldChecker
+from tests.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
+from tests.fault_injection.simulation.checks.standby import StandbyChecker
+from tests.fault_injection.simulation.checks.versions import VersionChecker
+from tests.fault_injection.simulation.environment.node import EPOCH_MS
+from tests.fault_injection.simulation.workloads.command_generators import GENERATORS, CommandSource, replicate
 
 _HOUR_MS: Final = 3_600_000
 _CHECK_PERIOD_SCRIPTS: Final = 20

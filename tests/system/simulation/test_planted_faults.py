@@ -9,13 +9,13 @@ import inspect
 
 import pytest
 
-from raftfs.fault_injection import simulate
-from raftfs.fault_injection.overrides import OverridingProxy, override
-from raftfs.fault_injection.simulation.environment import plain_pysyncobj
-from raftfs.fault_injection.simulation.planted import catalog, chunk_faults, eviction_faults
-from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
-from raftfs.fault_injection.simulation.planted.earlier_labels import EARLIER_LABELS
-from raftfs.testing import Simulation, SimulationFailed
+from tests.fault_injection import simulate
+from tests.fault_injection.overrides import OverridingProxy, override
+from tests.fault_injection.simulation import Simulation, SimulationFailed
+from tests.fault_injection.simulation.environment import plain_pysyncobj
+from tests.fault_injection.simulation.planted import catalog, chunk_faults, eviction_faults
+from tests.fault_injection.simulation.planted.catalog import PLANTED_BUGS
+from tests.fault_injection.simulation.planted.earlier_labels import EARLIER_LABELS
 from tests.support.stages import quick_first
 
 

@@ -8,13 +8,13 @@ from typing import get_args
 import pytest
 
 from raftfs.errors import Pruned
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.checks.retention import never_accepted
-from raftfs.fault_injection.simulation.planted.retention_faults import RETENTION_BUGS
-from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO
-from raftfs.fault_injection.simulation.workloads.command_generators import GENERATORS, OPERATION_GENERATORS
 from raftfs.server.state.commands import Command, Operation
-from raftfs.testing import Simulation
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation import Simulation
+from tests.fault_injection.simulation.checks.retention import never_accepted
+from tests.fault_injection.simulation.planted.retention_faults import RETENTION_BUGS
+from tests.fault_injection.simulation.simulation import RETENTION_SCENARIO
+from tests.fault_injection.simulation.workloads.command_generators import GENERATORS, OPERATION_GENERATORS
 from tests.support.stages import quick_first
 from tests.system.simulation.state_search import StateSearch
 

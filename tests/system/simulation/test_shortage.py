@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftfs.fault_injection.simulation.simulation import SHORTAGE_SCENARIO
-from raftfs.testing import Simulation
+from tests.fault_injection.simulation import Simulation
+from tests.fault_injection.simulation.simulation import SHORTAGE_SCENARIO
 from tests.support.stages import quick_first
 
 

@@ -1,6 +1,6 @@
 """Simulation runs violate no guarantee, cover every kind of fault, and are determined by their seed.
 
-To run more seeds: ``python -m raftfs.fault_injection.simulate --seeds 1000``.
+To run more seeds: ``python -m tests.fault_injection.simulate --seeds 1000``.
 """
 
 import random
@@ -9,11 +9,11 @@ import sys
 
 import pytest
 
-from raftfs.fault_injection.simulate import main
-from raftfs.fault_injection.simulation.coverage import EVENT_KINDS, sum_event_counts
-from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
-from raftfs.fault_injection.simulation.simulation import BugSpec
-from raftfs.testing import Simulation, SimulationFailed
+from tests.fault_injection.simulate import main
+from tests.fault_injection.simulation import Simulation, SimulationFailed
+from tests.fault_injection.simulation.coverage import EVENT_KINDS, sum_event_counts
+from tests.fault_injection.simulation.planted.catalog import PLANTED_BUGS
+from tests.fault_injection.simulation.simulation import BugSpec
 
 FIXED_SEEDS = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
 """157, 205, 360: membership changes with a placement table; some of these request the removal of a drained member.
@@ -62,7 +62,9 @@ def test_random_seeds_violate_no_guarantee() -> None:
 
 @pytest.mark.deep
 def test_same_seed_produces_the_same_run_in_any_process() -> None:
-    code = f"from raftfs.testing import Simulation; print(Simulation({LEADERSHIP_TRANSFER_SEED}).run())"
+    code = (
+        f"from tests.fault_injection.simulation import Simulation; print(Simulation({LEADERSHIP_TRANSFER_SEED}).run())"
+    )
     runs = [
         subprocess.run(
             [sys.executable, "-c", code],
@@ -97,7 +99,7 @@ def test_failure_is_reproducible_with_the_printed_command(capsys: pytest.Capture
     assert main(["--seed", str(failure.seed), "--plant", name]) == 1
     output = capsys.readouterr().out
     assert failure.detail in output
-    assert f'again: python -m raftfs.fault_injection.simulate --seed {failure.seed} --trace --plant "{name}"' in output
+    assert f'again: python -m tests.fault_injection.simulate --seed {failure.seed} --trace --plant "{name}"' in output
 
 
 @pytest.mark.deep

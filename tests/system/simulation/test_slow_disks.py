@@ -11,9 +11,9 @@ from dataclasses import replace
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.overrides import overridden
-from raftfs.fault_injection.simulation.simulation import SHORTAGE_SCENARIO, SLOW_DISK_SCENARIO
-from raftfs.testing import Simulation
+from tests.fault_injection.overrides import overridden
+from tests.fault_injection.simulation import Simulation
+from tests.fault_injection.simulation.simulation import SHORTAGE_SCENARIO, SLOW_DISK_SCENARIO
 from tests.support.stages import quick_first
 
 
@@ -43,7 +43,7 @@ def test_long_reads_survive_pruning_that_waits_for_its_rehearsal() -> None:
 
 @pytest.mark.deep
 def test_seed_replays_identically_in_any_process() -> None:
-    command = [sys.executable, "-m", "raftfs.fault_injection.simulate", "--seed", "1", "--slow-disks"]
+    command = [sys.executable, "-m", "tests.fault_injection.simulate", "--seed", "1", "--slow-disks"]
     reports = set()
     for hash_seed in ("1", "2"):
         environment = {"PYTHONHASHSEED": hash_seed, "PYTHONPATH": ":".join(sys.path)}

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import raftfs.server
-from raftfs.fault_injection.overrides import override
 from raftfs.server.state import Reader, StateMachine
+from tests.fault_injection.overrides import override
 from tests.system.simulation.work_bounds.check import (
     SMALL_SIZE,
     find_unbounded,

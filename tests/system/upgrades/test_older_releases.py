@@ -22,10 +22,10 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying import backup
 from raftfs.copying.replication import follow
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.copying.backup.builders import read_local_files
 from tests.copying.portable.conftest import Clusters, clusters
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.releases import RELEASES, extract_release

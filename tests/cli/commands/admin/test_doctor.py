@@ -13,13 +13,13 @@ import pytest
 
 from raftfs import limits
 from raftfs.diagnosis import HealthProblem, MemberProbe, find_problems
-from raftfs.fault_injection.nemesis import clock
-from raftfs.fault_injection.nemesis.machine import CannotRun, find_libfaketime
 from raftfs.models import ClusterStatus
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.cli.commands.admin.doctor_reports import findings_about, run_doctor, wait_for_findings
+from tests.fault_injection.nemesis import clock
+from tests.fault_injection.nemesis.machine import CannotRun, find_libfaketime
 from tests.support.clusters import run_cluster, wait_caught_up, wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.support.http_requests import status_of

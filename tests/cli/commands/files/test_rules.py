@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import lifecycle
 from raftfs.server.state.commands import CommitFile, Envelope, SetLifecycle, encode
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.testing import LocalCluster
 from raftfs_cli.main import run
 from tests.cli.conftest import Raftfs
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: Raftfs) -> None:

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from raftfs import BothSummary, Client
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 from tests.client.synchronization.two_way.store import RestorableStore
+from tests.fault_injection.nemesis.machine import CannotRun, run_program
 from tests.support.host_resources import skip_unsupported
 
 _numbers = itertools.count(1)

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors
-from raftfs.fault_injection.nemesis.machine import run_program
 from tests.client.synchronization.two_way.conftest import SyncPair, numbered_files, read, write
+from tests.fault_injection.nemesis.machine import run_program
 
 
 def assert_sync_is_rejected(pair: SyncPair, reason: str, **options: object) -> None:

@@ -1,8 +1,8 @@
 """A deliberately broken replicator that lets readers see the intermediate states of a multi-transaction step."""
 
 from raftfs.copying.replication.target import Standby
-from raftfs.fault_injection.overrides import override
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 _commit = Standby.commit
 

@@ -16,10 +16,10 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying.portable.configuration_writer import skip_counters
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import Diverged
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient, _now_s
 from raftfs.interfaces.mount.content.unsaved_files import list_unsaved
 from raftfs.models.configuration import Counters
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster

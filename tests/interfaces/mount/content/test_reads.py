@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.mount.content.block_cache import BLOCK_BYTES, BlockCache
 from raftfs.interfaces.mount.content.block_span import BlockSpan
 from raftfs.interfaces.mount.content.readahead import FileVersionReader
 from raftfs.interfaces.mount.store_client import EntryAtRevision, MountClient
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
 
 MIB = 1 << 20

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from raftfs import Slice, errors, limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.mount.content.readahead import FileVersionReader
 from raftfs.interfaces.mount.disk_cache.cached_version import CachedVersion
 from raftfs.interfaces.mount.store_client import MountClient
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
 from tests.interfaces.mount.disk_cache.caches import PATIENT, running_cache
 from tests.support.host_resources import MIB

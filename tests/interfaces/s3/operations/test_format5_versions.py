@@ -6,10 +6,10 @@ from typing import Any
 
 from raftfs import AsyncClient, Client
 from raftfs.client.options import Options
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.state.commands import SwitchFormat
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.operations.versioned_buckets import list_history, put, read, set_versioning
 from tests.support.s3_errors import error_code

@@ -9,13 +9,13 @@ import pytest
 
 from raftfs import AsyncClient, Client, limits
 from raftfs.client.options import Options
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.state.commands import SwitchFormat
 from tests.copying.replication.clusters import ClusterFactory
 from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import catch_up, changes_since, read_tree
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.operations.versioned_buckets import set_versioning
 from tests.support.s3_errors import error_code

@@ -7,8 +7,8 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.errors import Conflict
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.commands import SetPlacement
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def _under_replicated_slots(client: AsyncClient, http: aiohttp.ClientSession, url: str) -> int:

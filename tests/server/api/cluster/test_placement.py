@@ -7,9 +7,9 @@ import pytest
 
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import SetPlacement
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 FILE_BYTES = 3_000_000
 

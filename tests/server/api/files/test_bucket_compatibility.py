@@ -9,8 +9,8 @@ from raftfs.client.doctor import diagnose
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
 from raftfs.common.net.tokens import digest_of, s3_token
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.commands import SwitchFormat
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 from tests.system.security.token_requests import AUTH, ROOT
 

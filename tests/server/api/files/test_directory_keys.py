@@ -6,7 +6,7 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.compatibility.formats import Since
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

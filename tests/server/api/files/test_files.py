@@ -13,9 +13,9 @@ import pytest
 from msgspec.structs import astuple
 
 from raftfs.common.protocol import key_listing
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import CHUNK_BYTES
 from raftfs.models import Entry, EntryList
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

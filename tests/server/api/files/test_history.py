@@ -8,7 +8,7 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.errors import UpgradeUnfinished
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

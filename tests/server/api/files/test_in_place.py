@@ -7,9 +7,9 @@ import msgspec
 import pytest
 
 from raftfs import AsyncClient, Slice, limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state.tables.idempotency import load_stored_result
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

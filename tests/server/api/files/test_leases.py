@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import Service
 from raftfs.server.service.files.lease_queues import LeaseQueues
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from raftfs import AsyncClient, LifecycleRule, errors, limits
 from raftfs.client.doctor import diagnose
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import lifecycle_records
 from raftfs.server.state.commands import Envelope, SetLifecycle, encode
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str) -> None:

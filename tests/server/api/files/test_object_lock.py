@@ -9,7 +9,7 @@ import pytest
 from raftfs import AsyncClient, ObjectLock, ObjectLockRequest, Slice, errors, limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 UNTIL_MS = 2**42

@@ -3,7 +3,7 @@
 from functools import partial
 
 from raftfs import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 

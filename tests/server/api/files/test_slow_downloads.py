@@ -13,10 +13,10 @@ from yarl import URL
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVE_OVERHEAD_ENTRIES
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 from tests.support.three_services import until
 

@@ -10,11 +10,11 @@ import pytest
 
 from raftfs import AsyncClient, Transaction, errors, limits
 from raftfs.copying.replication.target import read_status
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.files.undo_site import Site, results, site, write_all
 from tests.support.expendable_history import prune_expendable_history
 from tests.system.security.token_requests import ROOT, send

@@ -10,7 +10,7 @@ from urllib.parse import urljoin
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 from tests.support.raw_http import RawResponse, request, send_raw
 

@@ -11,8 +11,8 @@ import aiohttp
 import pytest
 
 from raftfs import limits
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.chunks import hash_chunk
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 BIG = os.urandom(6 * limits.CHUNK_BYTES + 12_345)
 

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.undo import UndoResult
+from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
 
 

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.log.membership import Configuration, MemberRecord
+from tests.fault_injection.checkers.invariants import Violation
 from tests.server.consensus.core.schedule_runs import memory_directory
 from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory

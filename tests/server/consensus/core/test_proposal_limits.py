@@ -9,8 +9,8 @@ import pytest
 from raftfs import limits
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.errors import Overloaded
-from raftfs.fault_injection.overrides import overridden
 from raftfs.server.consensus.core.proposals import ProposalQueue
+from tests.fault_injection.overrides import overridden
 
 
 class StalledLeader:

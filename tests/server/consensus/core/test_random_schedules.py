@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.planted.catalog import AcksBeforeDurable, TruncatesMatchingEntries
 from raftfs.server.consensus.core.raft import SafetyViolation
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation.planted.catalog import AcksBeforeDurable, TruncatesMatchingEntries
 from tests.server.consensus.core.schedule_runs import STEPS, ours, quiet, run_raftfs_schedule
 from tests.server.consensus.harness.plain_cluster import PySyncObjCluster, virtual_engine
 from tests.server.consensus.harness.schedules import RandomSchedule

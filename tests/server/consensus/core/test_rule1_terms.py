@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.planted.catalog import SendsBeforeTermIsDurable
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.recovery.rejoin_file import RejoinFile
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation.planted.catalog import SendsBeforeTermIsDurable
 from tests.server.consensus.core.schedule_runs import run_raftfs_schedule
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 

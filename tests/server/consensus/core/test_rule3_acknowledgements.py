@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from raftfs.fault_injection.simulation.planted.catalog import CountsStaleAcks
+from tests.fault_injection.simulation.planted.catalog import CountsStaleAcks
 from tests.server.consensus.harness.cluster import VirtualCluster
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 from tests.server.consensus.harness.plain_cluster import PySyncObjFactory

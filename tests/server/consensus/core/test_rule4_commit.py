@@ -1,7 +1,7 @@
 """Rule 4: the commit index advances only over entries that this node has verified against the current leader."""
 
-from raftfs.fault_injection.simulation.planted.catalog import CommitsUnverifiedEntries
 from raftfs.server.consensus import messages as m
+from tests.fault_injection.simulation.planted.catalog import CommitsUnverifiedEntries
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 

@@ -7,8 +7,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from raftfs.fault_injection.checkers.invariants import LogEntry
-from raftfs.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
+from tests.fault_injection.checkers.invariants import LogEntry
+from tests.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
 
 ELECTION_WAIT_S = 2.0  # exceeds the election timeouts of PySyncObj (1.4 s) and raftfs (0.8 s)
 

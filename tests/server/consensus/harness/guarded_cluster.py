@@ -13,8 +13,6 @@ from functools import partial
 from pathlib import Path
 
 from raftfs.config import RaftTimes
-from raftfs.fault_injection.checkers.invariants import LogEntry, Violation
-from raftfs.fault_injection.in_memory.virtual_time import VirtualClock
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft, RaftHooks
 from raftfs.server.consensus.core.read_index import ReadIndex
@@ -25,6 +23,8 @@ from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal, Pendin
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, Configuration, decode_configuration
 from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, Rejoin, RejoinStage, RejoinState
+from tests.fault_injection.checkers.invariants import LogEntry, Violation
+from tests.fault_injection.in_memory.virtual_time import VirtualClock
 from tests.server.consensus.harness.cluster import ELECTION_WAIT_S, VirtualCluster
 
 SECTOR_BYTES = 64  # the unit of a torn write; smaller than a real sector because the entries are small

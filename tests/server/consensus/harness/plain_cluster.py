@@ -18,9 +18,9 @@ from pysyncobj.journal import Journal
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from raftfs.fault_injection.checkers.invariants import LogEntry
-from raftfs.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
 from raftfs.server.consensus.core.engine import patch_engine_clock
+from tests.fault_injection.checkers.invariants import LogEntry
+from tests.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
 from tests.server.consensus.harness.cluster import VirtualCluster
 
 LEADER_STATE = 2  # of getStatus()["state"]

@@ -8,7 +8,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from raftfs.fault_injection.checkers.invariants import Acknowledged, Checker, Violation
+from tests.fault_injection.checkers.invariants import Acknowledged, Checker, Violation
 from tests.server.consensus.harness.cluster import VirtualCluster
 from tests.server.consensus.harness.guarded_cluster import BarrierRead, GuardedCluster
 

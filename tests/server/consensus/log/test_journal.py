@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from raftfs.common.disk import fsync
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.server.consensus.log.journals import contents, fill, open_journal, segment
 
 

@@ -7,9 +7,9 @@ import pytest
 
 from raftfs.common.disk import fsync
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import Journal
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.server.consensus.log.journals import contents, fill, open_journal, segment
 
 SEGMENT_BYTES = 1024

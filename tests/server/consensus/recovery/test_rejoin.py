@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.raft_state import RaftContext
 from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinState
+from tests.fault_injection.checkers.invariants import Violation
 from tests.server.consensus.core.schedule_runs import ours, quiet, run_raftfs_schedule
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory, Proposal
 from tests.server.consensus.recovery.elections import campaign

@@ -13,13 +13,13 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.errors import DataTooNew, Unavailable, UpgradeUnfinished
-from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.format_upgrade import FormatUpgrader, choose_next_format
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import MakeDirectory
 from raftfs.server.state.reads.position import read_cluster_identity, read_timeline_id_at
+from tests.fault_injection.in_memory.fakes import FakeTransport
 from tests.support.three_services import FakeCluster
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from raftfs import limits
 from raftfs.diagnosis import MemberProbe, find_problems
-from raftfs.fault_injection.overrides import override
 from raftfs.server.service.cluster.placement_control import PlacementChange
 from raftfs.server.service.cluster.slow_leader import PeerLatency, estimate_write_s
+from tests.fault_injection.overrides import override
 from tests.support.three_services import FakeCluster, fake_cluster
 
 

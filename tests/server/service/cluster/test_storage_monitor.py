@@ -14,8 +14,8 @@ from raftfs import errors, limits
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.common.disk.write_tracking import WriteTracker
 from raftfs.diagnosis import MemberProbe, find_problems
-from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.server.service.cluster.write_health import WriteHealth
+from tests.fault_injection.in_memory.fakes import FakeVolume
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 LARGE = random.Random(1).randbytes(100_000)

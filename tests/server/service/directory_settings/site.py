@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from raftfs.common.buckets import BucketConfiguration
-from raftfs.fault_injection.in_memory.fakes import FakeConsensus, FakeLog
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.caller import Caller
@@ -16,6 +15,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.object_lock_records import DefaultRetention
 from raftfs.server.state.reads.access import read_tokens
+from tests.fault_injection.in_memory.fakes import FakeConsensus, FakeLog
 from tests.support.three_services import FakeCluster, fake_cluster
 
 APP = "reader,put,delete"

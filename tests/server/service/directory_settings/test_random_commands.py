@@ -16,7 +16,6 @@ import pytest
 
 from raftfs import errors
 from raftfs.common import paths
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import commands as c
@@ -24,6 +23,7 @@ from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.reads.history import read_locked_versions
 from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.service.directory_settings.site import APP, POLICIES, QUOTA, Site, populated_site
 from tests.support.seeds import choose_seed
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
-from raftfs.fault_injection.simulation.planted.chunk_faults import keeping_grace_periods
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import Remove, SetSettings
+from tests.fault_injection.simulation.planted.chunk_faults import keeping_grace_periods
 from tests.support.corruption import flip_bit_in_place
 from tests.support.seeds import choose_seed
 from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, pieces, until

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 import pytest
 
-from raftfs.fault_injection.overrides import OverridingProxy, override
-from raftfs.fault_injection.simulation.planted.chunk_faults import keep_grace_period_on_release, keeping_grace_periods
 from raftfs.server.chunks import FOLDERS
 from raftfs.server.chunks.garbage_queue import QueueContents
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
+from tests.fault_injection.overrides import OverridingProxy, override
+from tests.fault_injection.simulation.planted.chunk_faults import keep_grace_period_on_release, keeping_grace_periods
 from tests.server.service.garbage_collection.model import History, Violation
 from tests.support.seeds import choose_seed
 from tests.support.stages import quick_first

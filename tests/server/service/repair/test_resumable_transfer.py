@@ -16,11 +16,11 @@ import pytest
 from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.errors import NotFound, Unavailable
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.repair.state_snapshot_protocol import PieceRequest, StateSnapshotInfo
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.reads.entries import stat_path
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.server.service.repair.journals import build_journal
 from tests.support.three_services import FakeCluster, fake_cluster, until
 

@@ -12,12 +12,12 @@ from blake3 import blake3
 from raftfs.common.disk import fsync
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine, copy_database, verify_database_copy
 from raftfs.server.state.commands import Envelope, MakeDirectory, encode
 from raftfs.server.state.reads.entries import stat_path
+from tests.fault_injection.in_memory.fakes import WatchedKernel
 from tests.server.service.repair.journals import build_journal
 
 LOCAL_INDEX, SNAPSHOT_INDEX = 5, 40

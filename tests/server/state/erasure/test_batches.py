@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
 from raftfs.server.state.reads.chunks import is_chunk_referenced
 from raftfs.server.state.reads.entries import open_version
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
 

@@ -12,14 +12,14 @@ from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
-from raftfs.fault_injection.in_memory.fakes import WatchedKernel
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, StateMachine, verify_offline_database
 from raftfs.server.state.commands import Forget, Prune, SetSettings
 from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.wiping import wipe_deleted_data
+from tests.fault_injection.in_memory.fakes import WatchedKernel
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver
 from tests.support.byte_search import files_containing
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import (
     Forget,
@@ -23,6 +22,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.pruning_cursors import load_cursors
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
 

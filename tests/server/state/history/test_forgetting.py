@@ -7,7 +7,6 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import Pruned
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import StateMachine, min_format_for_command
 from raftfs.server.state.commands import (
     Code,
@@ -37,6 +36,7 @@ from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import list_key_history, list_path_history
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.forgotten import has_forgotten_entries
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.history.pruning import DAY_MS, prune_all
 from tests.server.state.versioning.support import versioned_bucket

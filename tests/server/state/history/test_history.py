@@ -8,7 +8,6 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import Pruned
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import PastVersion
 from raftfs.server.state.commands import (
     Code,
@@ -32,6 +31,7 @@ from raftfs.server.state.reads.chunks import chunks_by_digest, is_chunk_referenc
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import list_path_history, read_deleted_entries, read_recent_deletions
 from raftfs.server.state.reads.housekeeping import needs_pruning, read_cluster_settings
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.history.pruning import DAY_MS, prune_all
 

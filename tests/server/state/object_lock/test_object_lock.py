@@ -8,7 +8,6 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server import state
 from raftfs.server.state import DefaultRetention, ObjectLock, Retention
 from raftfs.server.state.access.tokens import find_token
@@ -46,6 +45,7 @@ from raftfs.server.state.reads.entries import read_object_lock, stat_path
 from raftfs.server.state.reads.history import read_deleted_entries, read_locked_versions, read_recent_deletions
 from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import chunk
 from tests.server.state.lifecycle_passes import run_pass, set_rule, wait
 from tests.server.state.object_lock.locked_store import DAY_MS, HOUR_MS, LockedStore

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftfs.errors import Pruned
-from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.limits import IDEMPOTENCY_KEY_AGE_MS_MAX
 from raftfs.server.state import StateMachine
 from raftfs.server.state.chunks.uploads import load_upload
@@ -66,6 +65,7 @@ from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.tables.patches import find_unpatched_chunks
+from tests.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from tests.server.state.driver import CheckedDriver, chunk, open_test_machine
 from tests.server.state.reference_model.entries import (
     Content,

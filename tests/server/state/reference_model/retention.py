@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.limits import HISTORY_AGE_S_DEFAULT, HISTORY_READ_S, HISTORY_VERSIONS_DEFAULT
 from raftfs.server.state import Reader
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.reference_model.namespace import Model
 
 # Each query finds rows that pruning should have deleted.

@@ -2,7 +2,6 @@
 
 import pytest
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import ObjectLock
 from raftfs.server.state.commands import (
     AmendVersion,
@@ -36,6 +35,7 @@ from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.exports import export_histories
 from raftfs.server.state.reads.history import find_version_by_id, list_events
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket
 
 KEY = "/b/a"

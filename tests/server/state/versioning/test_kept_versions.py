@@ -4,7 +4,6 @@ from functools import partial
 
 import pytest
 
-from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state.commands import (
     Append,
     Author,
@@ -42,6 +41,7 @@ from raftfs.server.state.reads.history import (
 )
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
+from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.versioning.support import (
     DAY_MS,

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.client.synchronization.two_way.side import Side
-from raftfs.fault_injection.overrides import override
+from tests.fault_injection.overrides import override
 from tests.system.client_faults.faults import Fault
 from tests.system.client_faults.machine import Result
 from tests.system.client_faults.scenario import Scenario, labels, require

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftfs.common.disk import fsync
-from raftfs.fault_injection.nemesis.machine import run_program
 from raftfs.interfaces.mount.content.file_content import FileContent
 from raftfs.interfaces.mount.content.unsaved_files import PARTIAL_FILE, UnsavedFileRecord, list_unsaved
 from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy
+from tests.fault_injection.nemesis.machine import run_program
 from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.clusters import wait_until
 from tests.system.client_faults.faults import Fault, FaultKind

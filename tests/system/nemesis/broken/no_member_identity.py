@@ -1,8 +1,8 @@
 """A node that identifies members by name only, so a member that lost its disk is accepted and votes as before."""
 
-from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 
 def _admit(self: Roster, name: str, uuid: str, fresh: bool) -> str | None:

@@ -1,8 +1,8 @@
 """A node that serves linearizable reads from its local state without contacting a quorum."""
 
-from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 
 def _tick(self: ReadIndex) -> None:

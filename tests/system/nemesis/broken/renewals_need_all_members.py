@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from raftfs.fault_injection.overrides import override
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Command, LeaseRenew, Result
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 _correct_write = Proposer.write
 

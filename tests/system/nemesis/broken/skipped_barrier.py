@@ -3,9 +3,9 @@
 import time
 from collections.abc import Collection
 
-from raftfs.fault_injection.overrides import override
 from raftfs.interfaces.s3.local_reads import LocalReads
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 _request_barrier = LocalReads._request_barrier
 _recent: dict[int, bytes] = {}

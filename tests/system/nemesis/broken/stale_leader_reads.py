@@ -1,8 +1,8 @@
 """A node that, as leader, serves reads without confirming its leadership with a majority."""
 
-from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex, _run_callbacks
 from raftfs_cli.main import main
+from tests.fault_injection.overrides import override
 
 
 def _skip_confirmation_round(self: ReadIndex) -> None:

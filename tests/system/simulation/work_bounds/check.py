@@ -5,9 +5,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, get_args
 
-from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Command
+from tests.fault_injection.checkers.invariants import Violation
 from tests.system.simulation.work_bounds.command_probes import probe_commands
 from tests.system.simulation.work_bounds.large_state import build_large_state
 from tests.system.simulation.work_bounds.metered_store import Cost, MeteredStore

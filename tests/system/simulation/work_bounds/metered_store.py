@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.rules import RULES
+from tests.fault_injection.checkers.invariants import Violation
+from tests.fault_injection.simulation.environment.node import EPOCH_MS
 
 TABLE_ROWS_MAX: Final = 20
 """The limit on tokens, leases and the other objects whose number is limited."""

@@ -1,6 +1,0 @@
-"""The project's own fault-injection tools. Servers and clients never import this package.
-
-``simulation`` is the deterministic simulator, ``nemesis`` injects faults into real processes, and ``powercut``
-simulates power failures. ``slow_disk`` models slow hardware, ``checkers`` verifies results, and ``in_memory`` has test
-doubles. Start reading at ``simulation``.
-"""
