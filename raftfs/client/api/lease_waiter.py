@@ -1,7 +1,6 @@
 """A client's place in the queue of a lease. See ``server.service.files.lease_queues`` for the leader's side."""
 
 import asyncio
-import logging
 import math
 import time
 from functools import partial
@@ -16,10 +15,9 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response, read_response_as_model
 from raftfs.client.http.routing.first_contact import has_any_responded
 from raftfs.client.http.transport import Transport
+from raftfs.client.log import LOG
 from raftfs.common.net.tokens import make_key
 from raftfs.errors import DeadlineExceeded, LeaseHeld, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
-
-_log = logging.getLogger(__name__)
 
 _TURN_REQUEST_S_MIN: Final = 2.0  # even if the wait is nearly over
 _DECISIVE_REQUEST_S_MIN: Final = 5.0  # the same for an acquisition, and for the request of a caller that does not wait
@@ -90,7 +88,7 @@ class LeaseWaiter:
             raise error
         if not self._has_reported_outage and self.left_s > self._transport.options.deadline_s:
             self._has_reported_outage = True
-            _log.warning("the cluster is unavailable; still waiting for the lease %s: %s", self._name, error.detail)
+            LOG.warning("the cluster is unavailable; still waiting for the lease %s: %s", self._name, error.detail)
 
     async def wait_for_turn(self) -> None:
         """Return when it is time to try the acquisition. Raises LeaseHeld when the time is up."""

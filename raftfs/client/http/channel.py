@@ -30,18 +30,16 @@ from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options
 from raftfs.common.contexts import fresh_context
 from raftfs.common.fork_hooks import never_finalize
+from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.loop_shutdown import ShutdownHook
 from raftfs.common.net.sockets import end_when_unacked
 from raftfs.common.net.tls import client_context, explain_certificate_error
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
+from raftfs.common.outgoing.route_log import RouteLog
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
-lazy from raftfs.common.limit_waits import LimitWaits
-lazy from raftfs.common.outgoing.route_log import RouteLog
-
-type _RouteLogFactory = Callable[[], RouteLog]  # in a field, it would be imported with the dataclass
 
 
 @dataclass(frozen=True)
@@ -60,7 +58,7 @@ class Profile:
     always_multiplexes: bool = False
     is_unattended: bool = False
     prefers_local_member: bool = False
-    create_route_log: _RouteLogFactory | None = None
+    create_route_log: Callable[[], RouteLog] | None = None
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
     connection_waits: LimitWaits | None = None  # only a server has metrics

@@ -7,7 +7,6 @@ Holds are best effort. A reader without one continues, and raises Pruned if its 
 """
 
 import asyncio
-import logging
 import math
 import posixpath
 import time
@@ -23,13 +22,12 @@ from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
+from raftfs.client.log import LOG
 from raftfs.common.contexts import fresh_context
 from raftfs.common.paths import StorePath, normalize
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import Forbidden, NotADirectory, NotFound, Pruned, RaftfsError, Unauthorized
 from raftfs.limits import OPEN_FILE_HOLD_S, OPEN_FILE_RENEWAL_S
-
-_log = logging.getLogger(__name__)
 
 _FIRST_HOLD_S: Final = 1.0  # most readers end sooner, and so cost no request
 _ROUND_S: Final = 0.5
@@ -163,7 +161,7 @@ class _Renewer:
             await self._transport.send(request, read_response)
             self._was_accepted = True
         except RaftfsError as error:  # also from a node of release 0.4 or older, which has no such holds
-            _log.debug("could not protect %s at revision %d from pruning: %s", key.target, key.revision, error)
+            LOG.debug("could not protect %s at revision %d from pruning: %s", key.target, key.revision, error)
             if isinstance(error, Forbidden | NotFound | NotADirectory | Pruned):
                 return math.inf
             if isinstance(error, Unauthorized) and not self._was_accepted:  # a reader of public paths

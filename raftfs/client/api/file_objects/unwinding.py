@@ -7,13 +7,12 @@ the file on purpose.
 Must never happen: ``close`` returns normally after it has discarded a file.
 """
 
-import logging
 import os
 import sys
 import warnings
 from typing import Final, NamedTuple, NoReturn
 
-_log = logging.getLogger(__name__)
+from raftfs.client.log import LOG
 
 _TAG_ATTRIBUTE: Final = "_raftfs_tag"
 
@@ -69,7 +68,7 @@ def raise_for_discarded(path: str, error: BaseException | None = None) -> NoRetu
     message = f"{path} was discarded, because it was closed while {type(error).__name__} was being handled"
     note = f"{message}. To keep a file, close it after the except or finally block."
     vars(error).setdefault("__notes__", []).append(note)  # ``add_note`` fails for a frozen dataclass
-    _log.warning("%s", message)  # ``warnings.warn`` may raise
+    LOG.warning("%s", message)  # ``warnings.warn`` may raise
     try:
         raise error
     finally:

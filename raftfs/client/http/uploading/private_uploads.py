@@ -7,7 +7,6 @@ leader aborts the upload because the renewals have stopped.
 """
 
 import asyncio
-import logging
 import weakref
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
@@ -17,10 +16,9 @@ from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
+from raftfs.client.log import LOG
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.errors import NotFound, RaftfsError, StorageFull, Unavailable, UnknownOutcome
-
-_log = logging.getLogger(__name__)
 
 _PRIVATE_UPLOAD_RENEWALS: Final = 8  # within an upload's idle time
 
@@ -123,7 +121,7 @@ def discard_uploads(transport: Transport, names: Sequence[str], timeout_s: float
             for name in remaining:
                 await delete_upload(transport, name, timeout_s)
         except (RaftfsError, RuntimeError) as error:  # RuntimeError: the client is closed
-            _log.info("could not delete an unfinished upload, which is left to the cluster: %s", error)
+            LOG.info("could not delete an unfinished upload, which is left to the cluster: %s", error)
 
     async def delete_all() -> None:
         remaining = iter(names)
