@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs import errors
 from raftfs.compatibility.client_only import ServerPackageGuard, explain_import_error
-from raftfs.compatibility.import_aliases import AliasFinder
 lazy from raftfs import client as client
 lazy from raftfs import limits as limits
 lazy from raftfs import models as models
@@ -238,7 +237,6 @@ __all__ = [
     "errors",
 ]
 
-sys.meta_path.insert(0, AliasFinder())
 sys.meta_path.insert(0, ServerPackageGuard())
 
 # A client-only installation lacks these names. Unlike a lazy import, ``__getattr__`` can say why.

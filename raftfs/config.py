@@ -594,9 +594,3 @@ def _describe_misplaced_key(error: ValidationError, model: type[BaseModel]) -> s
                 "table header"
             )
     return None
-
-
-# The names in raftfs.settings, an import alias of this module.
-NodeSettings = NodeConfig
-FrontendSettings = FrontendConfig
-PublicSettings = PublicConfig

@@ -15,7 +15,6 @@ from docs.references import (
     alerts,
     clients,
     commands,
-    earlier_names,
     http,
     limits,
     performance,
@@ -105,7 +104,7 @@ def generated_pages() -> Iterator[tuple[Path, str, str]]:
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
             yield path, text, regenerate(text)
-    for path, new in (*performance.charts(), (earlier_names.STUB, earlier_names.render_stub())):
+    for path, new in performance.charts():
         yield path, path.read_text(encoding="utf-8") if path.exists() else "", new
 
 

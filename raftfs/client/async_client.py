@@ -25,7 +25,6 @@ from raftfs.client.argument_types import (
     wrong_type,
 )
 from raftfs.client.callbacks import run_callers_code
-from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
@@ -42,13 +41,12 @@ from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 lazy from raftfs.client.local import names as local_names
 lazy from raftfs.common import name_hints
 
 
-class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
+class AsyncClient(FileTransferMixin, Namespaces):
     """A client for a raftfs cluster. It can connect through any node or frontend.
 
     - ``endpoints``: one or more URLs, or the name of a connection that ``raftfs connection create`` has saved. The
@@ -121,7 +119,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         attempt: api.transact.Attempt[T] = await api.transact.run_until_unchanged(self, run_function, lease, timeout)
         return attempt.result()
 
-    async def _put(
+    async def put(
         self,
         local: StrPath | IO[bytes] | BinaryReader | AsyncSource,
         remote: StorePath,
@@ -172,7 +170,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
             try:
                 body = await open_body(file)
             except TypeError as error:
-                blame_argument(error, AsyncClient._put, [local], {})
+                blame_argument(error, AsyncClient.put, [local], {})
                 raise
         with progress_reporter(progress, name) as report:
             tally = Tally(report, expected_size if body.size is None else body.size, 1)
@@ -192,9 +190,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
                 lease=lease,
             )
 
-    put = extended_method(_put)
-
-    async def _get(
+    async def get(
         self,
         remote: StorePath,
         local: StrPath | IO[bytes] | BinaryWriter | AsyncSender,
@@ -240,8 +236,6 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
             await to_thread(durability.flush_names, [target])
         return size
 
-    get = extended_method(_get)
-
     async def put_tree(
         self,
         local: StrPath,
@@ -275,7 +269,9 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
                 await tree_upload.create_directories(self, tree.restricted_directories)
                 if top != paths.ROOT:
                     await self.mkdir(top, parents=True, exist_ok=True)
-                sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
+                sent = await self._send_files(
+                    tree.files, tree.empty_directories, report, concurrency, ack, report_error
+                )
                 sent |= await tree_upload.upload_links(self, tree.links, ack, report_error, {})
             tree_upload.warn_about_followed_links(tree.followed_links, sent)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))

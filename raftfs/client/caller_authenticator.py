@@ -27,7 +27,7 @@ class CallerAuthenticator:
 
     def __init__(self, options: Options, client: GatewayClient | None = None) -> None:
         self.endpoints = options.endpoints
-        self._client = client or GatewayClient.from_options(options)
+        self._client = client or GatewayClient._from_options(options)
         self._without_token = self._client.acting_as(Credentials())
         self.own_client = None if options.token is None else self._client
         self._has_client_cert = options.cert is not None

@@ -53,7 +53,7 @@ def _connect_to(client: AsyncClient, timeout_s: float, url: str) -> AsyncClient:
     options = replace(
         client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds, direct=False
     )
-    return type(client).from_options(options)
+    return type(client)._from_options(options)
 
 
 class _ClientQueries:

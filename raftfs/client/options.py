@@ -24,8 +24,6 @@ from raftfs.client.isolation import ImplicitEndpoints, mark_as_implicit
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import absolute_token_reference, read_jwt, read_token
 from raftfs.common.redaction import RedactedDict, Secret, redact
-from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.compatibility.earlier_names import EarlierNames
 from raftfs.errors import ConfigError, InvalidRequest
 
 StrPath: TypeAlias = str | os.PathLike[str]
@@ -84,7 +82,7 @@ class Options:
         return None if self.token is None else str(read_token(self.token))
 
 
-class Configured(EarlierNames):
+class Configured:
     """Base class of both clients. Builds ``options``, the only pickled state, from arguments and the environment."""
 
     def __init__(
@@ -128,7 +126,6 @@ class Configured(EarlierNames):
             urls, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct, jwt, defaults.name or None
         )
 
-    @earlier_name
     @classmethod
     def _from_options(cls, options: Options) -> Self:
         """Return a client with this configuration."""
@@ -139,7 +136,7 @@ class Configured(EarlierNames):
         return cls(**arguments)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return (type(self).from_options, (self.options,))  # type: ignore[attr-defined]  # see earlier_name
+        return (type(self)._from_options, (self.options,))
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({list(self.options.endpoints)!r})"

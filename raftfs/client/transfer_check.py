@@ -18,7 +18,6 @@ from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client import legacy
-from raftfs.client.api.auth import Auth
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -110,7 +109,7 @@ class _Checker:
     async def run(self) -> None:
         try:
             self._require_safe_to_write()
-            grants = (await Auth(self._client).whoami()).grants
+            grants = (await self._client.auth.whoami()).grants
             path = paths.join(_find_writable_directory(grants), f".raftfs-doctor-{secrets.token_hex(8)}")
             await self._write_and_read(path, os.urandom(_SMALL_BYTES))
             self._is_small = False

@@ -25,6 +25,7 @@ _READS: Final = {"read_bytes": "read", "read_json": "json.loads with read"}
 CLIENT: Final = {
     **_CHANGES,
     **_READS,
+    "iterdir": "list",
     "listdir": "list",
     "scandir": "list",
     "ls": "list",

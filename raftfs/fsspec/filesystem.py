@@ -26,7 +26,7 @@ from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Trans
 from raftfs.client import environment as variables
 from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
-from raftfs.client.api.history import History, find_snapshot_revision
+from raftfs.client.api.history import find_snapshot_revision
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
@@ -156,8 +156,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._client_for_other_loop = AsyncClient(**settings)  # it connects only if it is used
         # fsspec calls this on the class too, so it cannot be an instance method.
         self._strip_protocol = partial(_strip_own_url, type(self), host, self.client.options)  # type: ignore[method-assign]
-        Finalizer(self, self.client.let_go)
-        Finalizer(self, self._client_for_other_loop.let_go)
+        Finalizer(self, self.client._let_go)
+        Finalizer(self, self._client_for_other_loop._let_go)
         add_blocking_methods(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -309,7 +309,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             revision = await find_snapshot_revision(self._client, at, None)
             if revision is not None:
                 return revision
-        return await History(self._client).revision_at(to_past_datetime(at, now))
+        return await self._client.history.revision_at(to_past_datetime(at, now))
 
     def _require_writable(self) -> None:
         if self._point_in_time is not None:
@@ -649,7 +649,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         changes.mkdir(path, parents=create_parents, exist_ok=exist_ok)
         changes.set_metadata(path, metadata)
         if running is None:
-            await self._client.commit(changes, **selected)
+            await self._client._commit(changes, **selected)
 
     async def _makedirs(self, path: str, exist_ok: bool = False, **options: Any) -> None:
         options.setdefault("lease", self._view_lease)
@@ -795,9 +795,6 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Open a file as in Python and fsspec. Written data becomes visible when the file is closed, unless an
         exception is unwinding then. It takes the options of the client's ``open``, such as ``revision``,
         ``at``, ``if_match``, ``lease``, ``content_type`` and ``metadata``."""
-        if isinstance(block_size, str) and block_size != "default":  # the third argument up to release 0.4
-            compression = block_size
-            block_size = None
         text = {name: options.pop(name, None) for name in ("encoding", "errors", "newline")}
         # Libraries pass their text options in binary modes too, which fsspec's other filesystems accept.
         parsed = FileMode(mode, options.pop("buffering", -1), **({} if "b" in mode else text))
@@ -846,18 +843,18 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         path = self._strip_protocol(path)
         options |= {"revision": revision, "at": at}
         if kind == "r":
-            return await self._client._reader_for(path, await self._read_options(options))
+            return await self._client._start_reading(path, **await self._read_options(options))
         self._require_writable()
         selected = call_options.select(options, call_options.WRITE | {"offset"})
         selected = check_write_options(kind, {"parents": True} | selected)
         running = RaftfsTransaction.current(self)
         if running is None:
-            return await self._client._writer_for(path, kind, selected)
+            return await self._client._start_writing(path, kind, **selected)
         if kind == "a" and "content_type" in selected:
             raise ValueError("content_type cannot be used with mode 'a' in a transaction: create the file first")
         position = 0
         if kind != "w":  # "w" is not checked now, because the path may change before the commit
-            position = (await self._client.open_writer(path, kind, parents=True)).tell()
+            position = (await self._client._start_writing(path, kind, parents=True)).tell()
         selected = running.take_options(selected)
         return TransactionFile(running, path, kind, position, BufferedUpload(self._client._transport, path), selected)
 

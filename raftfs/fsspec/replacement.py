@@ -75,7 +75,7 @@ async def apply(client: AsyncClient, call: Call, source: str, target: str, **opt
     await add(client, changes, call, source, target, **options)
     try:
         with adding_hints_to_errors(directory_not_empty="remove it first, or move the entries of the source into it"):
-            await client.commit(changes, lease=lease, timeout=timeout)
+            await client._commit(changes, lease=lease, timeout=timeout)
     except PreconditionFailed:
         await client.stat(source, timeout=timeout)  # raises NotFound if another client has just moved it
         raise

@@ -100,7 +100,7 @@ class RaftfsTransaction:
                 raise ValueError(f"nothing was changed, because these files could not be written: {', '.join(failed)}")
             if commit and self.changes.operations:
                 with translate_if_absent_failure(self._depends_only_on_absence()):
-                    sync(self.fs.loop, self.fs.client.commit, self.changes, lease=self._lease)
+                    sync(self.fs.loop, self.fs.client._commit, self.changes, lease=self._lease)
         finally:
             self.changes._end()  # a task that was created in the block may outlive it
             for file in self.written_files:

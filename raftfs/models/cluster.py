@@ -7,9 +7,7 @@ from pydantic import Field
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import describe_duration
 from raftfs.models.base import _Request, _Response
-from raftfs.models.leader import LeaderRef as LeaderRef
-from raftfs.models.leader import LeaderStatus as LeaderStatus  # earlier releases defined these here
-from raftfs.models.leader import MemberAddress as MemberAddress
+from raftfs.models.leader import LeaderRef
 from raftfs.models.placement import WitnessReport
 
 Role = Literal["leader", "follower", "learner"]

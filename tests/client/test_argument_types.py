@@ -92,7 +92,7 @@ async def test_everyday_methods_name_each_argument(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "file").touch()
-    async with raftfs.AsyncClient.from_options(fs.options) as async_fs:
+    async with raftfs.AsyncClient._from_options(fs.options) as async_fs:
         for client in (async_fs, fs):
             assert await find_unnamed_arguments(getattr(client, method), *EVERYDAY_CALLS[method]) == {}, client
 
@@ -108,6 +108,6 @@ def test_error_of_a_callback_is_not_blamed_on_an_argument(fs: raftfs.Client) -> 
 
 
 async def test_coroutines_name_the_argument(fs: raftfs.Client) -> None:
-    async with raftfs.AsyncClient.from_options(fs.options) as client:
+    async with raftfs.AsyncClient._from_options(fs.options) as client:
         with pytest.raises(TypeError, match="name must be str, not int"):
             await client.snapshots.delete(5)

@@ -13,7 +13,7 @@ async def test_failed_transaction_names_its_condition(fs: AsyncClient, folder: s
     changes.conditions = [Precondition(path="/", type="directory"), Precondition(path=folder, type="file")]
     changes.mkdir(folder, exist_ok=True)
     with pytest.raises(errors.PreconditionFailed) as caught:
-        await fs.commit(changes)
+        await fs._commit(changes)
     assert errors.failed_condition(caught.value) == 1
     assert errors.without_operation_index(caught.value.detail) == caught.value.detail
 
@@ -23,7 +23,7 @@ async def test_failed_transaction_names_its_operation_and_the_missing_directory(
     changes.mkdir(folder, exist_ok=True)
     changes.write(f"{folder}/if[0]: x/file", b"")
     with pytest.raises(errors.NotFound) as caught:
-        await fs.commit(changes)
+        await fs._commit(changes)
     reason = f"there is no directory {folder}/if[0]: x"
     assert caught.value.detail == f"do[1]: {reason}"
     assert errors.without_operation_index(caught.value.detail) == reason

@@ -4,11 +4,14 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
+from docs.references.clients import namespaces
 from raftfs import AsyncClient, AsyncWriter, Client, Transaction, limits
 from raftfs.copying import backup
 from raftfs.errors import LeaseLost, PreconditionFailed
@@ -56,11 +59,11 @@ async def test_async_transaction(fs: AsyncClient, folder: str, ending: str) -> N
 async def test_transaction_ends_when_its_commit_starts_and_can_be_committed_again(fs: AsyncClient, folder: str) -> None:
     tx = Transaction()
     tx.append(folder, b"a")
-    committing = asyncio.create_task(fs.commit(tx))
+    committing = asyncio.create_task(fs._commit(tx))
     await asyncio.sleep(0)
     assert_rejects_all_calls(tx)
     await committing
-    await fs.commit(tx)
+    await fs._commit(tx)
     assert await fs.read(folder) == b"aa"
 
 
@@ -68,10 +71,10 @@ async def test_transaction_without_a_block_can_be_extended_after_a_failed_commit
     tx = Transaction()
     tx.require(folder)
     with pytest.raises(PreconditionFailed):
-        await fs.commit(tx)
+        await fs._commit(tx)
     await fs.mkdir(folder)
     tx.write(f"{folder}/a", b"a")
-    await fs.commit(tx)
+    await fs._commit(tx)
     assert await fs.read(f"{folder}/a") == b"a"
 
 
@@ -189,22 +192,24 @@ async def test_closed_client(server_url: str, tmp_path: Path, kind: Any) -> None
         "revision": 1,
         "token": 1,
         "grants": ["reader:/"],
-        "asked": Transaction(),
         "at": "1h",
         "rules": [],
         "tags": {},
         "origins": [],
         "target": "/other",
     }
-    internal = ("let_go", "fetch_files", "send_files")
+    calls = dict(public_calls(client, values, without=["close"]))
+    for path in namespaces():
+        calls |= {f"{path}.{name}": call for name, call in public_calls(attrgetter(path)(client), values)}
+    calls["sync.put"] = partial(client.sync.put, tmp_path, "/a")  # unlike ``put``, it needs a directory
     closed = set()
-    for name, call in public_calls(client, values, without=("close", "from_options", *internal)):
+    for name, call in calls.items():
         # Some methods reject the made-up arguments before they need a connection.
         with pytest.raises((RuntimeError, ValueError, TypeError, AttributeError)) as raised:
             await run_to_its_first_result(call())
         if "client is closed" in str(raised.value):
             closed.add(name)
-    assert {"write", "open", "transaction", "lease", "watch", "list", "sync_both"} <= closed
+    assert {"write", "open", "transaction", "lease", "watch", "list", "sync.both"} <= closed
 
 
 async def test_closing_a_backup_again_closes_no_other_file(fs: AsyncClient, tmp_path: Path) -> None:

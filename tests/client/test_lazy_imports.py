@@ -46,21 +46,6 @@ print(*(name for name in sys.modules.keys() - before if name.startswith("raftfs"
     assert run(script, server_url) == []
 
 
-def test_clients_have_all_methods_before_their_namespaces_are_imported() -> None:
-    """If this fails, add the method to the table in ``raftfs/client/namespaces.py``."""
-    script = """
-import raftfs
-from raftfs.common.lazy_imports import resolve_lazy_imports
-before = {client: set(dir(client)) for client in (raftfs.Client, raftfs.AsyncClient)}
-resolve_lazy_imports()
-for client, names in before.items():
-    print(*names ^ set(dir(client)))
-    for name in names:
-        getattr(client, name, None)
-"""
-    assert run(script) == []
-
-
 def test_lazy_modules_create_no_logger() -> None:
     """``LOG_RELAY`` filters only the loggers that exist when a client starts."""
     script = """
@@ -74,25 +59,17 @@ print(*logging.root.manager.loggerDict.keys() - before)
     assert run(script) == []
 
 
-def test_mocks_overrides_and_annotations_work_before_the_import(server_url: str) -> None:
+def test_mocks_and_annotations_work_before_the_import(server_url: str) -> None:
     script = """
-import inspect, sys, typing, raftfs
+import sys, typing, raftfs
 from unittest import mock
 
-class Counting(raftfs.Client):
-    def quota_list(self, **options):
-        print("override")
-        return super().quota_list(**options)
-
-with Counting(sys.argv[1]) as fs:
-    fs.admin.quotas.list()
-    with mock.patch.object(raftfs.Client, "whoami", return_value="patch"):
-        print(fs.auth.whoami())
-print(inspect.iscoroutinefunction(inspect.unwrap(inspect.getattr_static(raftfs.AsyncClient, "token_list"))))
-print(type(mock.Mock(spec=raftfs.AsyncClient).user_list).__name__)
+with raftfs.connect(sys.argv[1]) as fs, mock.patch.object(raftfs.Client.auth, "whoami", return_value="patch"):
+    print(fs.auth.whoami())
+print(type(mock.create_autospec(raftfs.AsyncClient, instance=True).admin.users.list).__name__)
 print(typing.get_type_hints(raftfs.Client)["trash"].__name__)
 """
-    assert run(script, server_url) == ["override", "patch", "True", "AsyncMock", "Trash"]
+    assert run(script, server_url) == ["patch", "AsyncMock", "Trash"]
 
 
 def test_first_use_from_several_threads(server_url: str) -> None:
@@ -100,9 +77,9 @@ def test_first_use_from_several_threads(server_url: str) -> None:
 import sys, threading, raftfs
 fs = raftfs.connect(sys.argv[1])
 calls = [
-    lambda: fs.admin.cluster.status(), lambda: fs.cluster_status(), lambda: fs.trash.list(), lambda: fs.removed(),
-    lambda: fs.buckets(), lambda: fs.snapshots.list(), lambda: fs.snapshot_list(), lambda: fs.leases.list(),
-] * 2
+    lambda: fs.admin.cluster.status(), lambda: fs.trash.list(), lambda: fs.buckets.list(), lambda: fs.snapshots.list(),
+    lambda: fs.leases.list(), lambda: fs.open("/lazy-threads", "wb").close(),
+] * 3
 start = threading.Barrier(len(calls))
 sys.setswitchinterval(1e-5)
 def use(call):

@@ -1,15 +1,14 @@
-"""Programs can use ``raftfs.config`` and ``raftfs.settings`` as any earlier release allowed."""
+"""Programs can build, copy and serialize the models of ``raftfs.config``."""
 
 import json
 import pickle
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from raftfs.config import ClientTLS, FrontendConfig, MemberConfig, NodeConfig, RaftTimes
+from raftfs.config import ClientTLS, MemberConfig, NodeConfig, RaftTimes
 
 MEMBER: dict[str, Any] = {"id": "n1", "peer": "127.0.0.1:7501", "url": "https://127.0.0.1:7401"}
 KEYS: dict[str, Any] = {
@@ -21,17 +20,6 @@ KEYS: dict[str, Any] = {
     "client_tls": {"cert": "c", "key": "k", "ca": "a"},
     "auth": {"root_tokens": [64 * "a"]},
 }
-NAMES = """
-    AuthConfig ClientTLS ConfigError FrontendConfig FrontendSettings FrontendTLS LogLevel MemberConfig NodeConfig
-    NodeSettings NodesTLS PeerTLS PublicConfig PublicSettings RaftTimes in_the_clear is_loopback split_address
-"""
-
-
-@pytest.mark.parametrize("module", ["raftfs.config", "raftfs.settings"])
-def test_names_of_earlier_releases_exist(module: str) -> None:
-    names = vars(import_module(module))
-    assert set(NAMES.split()) <= set(names)
-    assert (names["NodeSettings"], names["FrontendSettings"]) == (NodeConfig, FrontendConfig)
 
 
 def test_strings_and_dicts_are_converted() -> None:

@@ -34,7 +34,7 @@ from raftfs.errors import ConfigError
 from raftfs.limits import BODY_IDLE_S_MAX
 from raftfs.server.consensus.core import engine
 from raftfs.server.state.storage.read_hooks import hookable_vfs
-from raftfs_cli.arguments.verbs import PathOrVerbGroup, VerbGroup
+from raftfs_cli.arguments.verbs import VerbGroup
 from raftfs_cli.dispatch import _RootGroup
 from raftfs_cli.terminal.help_text import CliCommand, CliGroup
 from tests.fault_injection.simulation.environment.event_loop import SimLoop
@@ -47,7 +47,6 @@ OVERRIDES = {
     CliCommand: "format_help parse_args",
     CliGroup: "format_help parse_args",
     NodeConnector: "connect",
-    PathOrVerbGroup: "invoke make_context shell_complete",
     ProcessMetrics: "_boot_time",
     SimLoop: "_asyncgen_finalizer_hook _process_events _run_once _timer_handle_cancelled _write_to_self",
     VerbGroup: "get_command",

@@ -35,7 +35,7 @@ def test_text_has_one_byte_order_mark(fs: RaftfsFileSystem, folder: str, encodin
 
 
 def test_third_argument_is_a_block_size_or_a_compression(fs: RaftfsFileSystem, folder: str) -> None:
-    with fs.open(f"{folder}/f", "wb", "gzip") as file:
+    with fs.open(f"{folder}/f", "wb", compression="gzip") as file:
         file.write(b"a")
     with fs.open(f"{folder}/f", "rb", 1234) as file:
         assert (file.blocksize, gzip.decompress(file.read())) == (1234, b"a")

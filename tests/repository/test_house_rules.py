@@ -13,7 +13,6 @@ from functools import cached_property
 
 import pytest
 
-from docs.references.clients import new_names
 from raftfs.common.protocol.routes import ROUTES
 from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
@@ -131,52 +130,6 @@ def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
             has_unit = any(word in ("BYTES", "MS", "S") or (word.endswith("S") and len(word) > 3) for word in words)
             if not has_unit:
                 yield f"{source.name}:{node.lineno}: {node.target.id} names no unit"
-
-
-NEW_NAMES = new_names()
-RENAMED_METHODS = "|".join(NEW_NAMES)
-EARLIER_NAME = re.compile(
-    rf"(?:client|(?<!self\.)store|\bfs|\bClient|source|target|cluster|node)\.({RENAMED_METHODS})\("  # a call
-    rf"|`(?:Async)?Client\.(?=\w+_)({RENAMED_METHODS})`"  # a reference to the method
-)
-WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/compatibility/", "tests/")
-
-
-def clients_are_called_by_new_names(source: SourceFile) -> Iterator[str]:
-    """The earlier names of client methods exist only for released programs. The next rule covers the tests."""
-    if source.name.startswith((*WITHOUT_CLIENTS, "docs/reference/python.md")):
-        return
-    for found in EARLIER_NAME.finditer(source.text):
-        name = found[1] or found[2]
-        line = source.text.count("\n", 0, found.start()) + 1
-        yield f"{source.name}:{line}: {name} is now {NEW_NAMES[name]}"
-
-
-TESTS_WITH_EARLIER_NAMES = (
-    "tests/compatibility/",
-    "tests/client/test_namespaces.py",
-    "tests/system/interfaces/",  # test_known_bugs.py runs this checker with the library of 0.2.0
-    "tests/server/state/reference_model/",  # these methods are the model's own
-)
-AMBIGUOUS_NAMES = {
-    "bucket_policy", "create_bucket", "delete_bucket", "find_version", "history_policy", "locked_versions",
-    "policy_list", "policy_set", "revision_at", "set_bucket_policy", "set_object_lock_config", "set_public",
-    "set_quota", "user_list",
-}  # fmt: skip
-"""Other objects have these methods too, such as S3 clients and transactions. The same goes for single words."""
-
-
-def new_names_are_used_in_tests(source: SourceFile) -> Iterator[str]:
-    """Tests call what users call. A subclass can override only the earlier name, so ``super()`` may use it."""
-    if not source.is_in("tests") or source.name.startswith(TESTS_WITH_EARLIER_NAMES):
-        return
-    for node in source.nodes(ast.Call):
-        if isinstance(node.func, ast.Attribute) and node.func.attr in NEW_NAMES:
-            name = node.func.attr
-            receiver = ast.unparse(node.func.value).rpartition(".")[2]
-            is_ambiguous = "_" not in name or name in AMBIGUOUS_NAMES
-            if receiver == "fs" or not (is_ambiguous or receiver == "super()"):
-                yield f"{source.name}:{node.lineno}: {name} is now {NEW_NAMES[name]}"
 
 
 def no_test_module_is_imported(source: SourceFile) -> Iterator[str]:
@@ -400,8 +353,6 @@ RULES: tuple[Rule, ...] = (
     functions_fit_a_screen,
     packages_have_a_docstring,
     limits_name_their_unit,
-    clients_are_called_by_new_names,
-    new_names_are_used_in_tests,
     no_test_module_is_imported,
     directories_of_tests_mirror_the_packages,
     old_servers_are_handled_in_legacy_modules,
@@ -450,12 +401,6 @@ def test_work_tree_follows_every_rule() -> None:
     assert not violations, "\n" + "\n".join(violations)
 
 
-def test_manual_uses_the_new_names_of_client_methods() -> None:
-    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    sources = [SourceFile(str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")) for page in pages]
-    assert [violation for source in sources for violation in clients_are_called_by_new_names(source)] == []
-
-
 def test_every_exempt_module_of_the_state_machine_exists() -> None:
     exempt = {"rules", *READ_ONLY, *EXEMPT_CONSTANTS}
     assert [module for module in exempt if not (ROOT / STATE_MACHINE / f"{module}.py").exists()] == []
@@ -472,17 +417,12 @@ def _handler(errors: str, body: str) -> str:
 VIOLATIONS = [
     (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession()\n"),
     (sessions_use_keepalive, "cli/x.py", "aiohttp.ClientSession(connector=aiohttp.TCPConnector())\n"),
-    (new_names_are_used_in_tests, "tests/x.py", "root.token_list()\n"),
-    (new_names_are_used_in_tests, "tests/x.py", "endpoint.fs.create_bucket('a')\n"),
     (no_test_module_is_imported, "tests/x.py", "from tests.client.test_calls import write\n"),
     (no_test_module_is_imported, "tests/x.py", "from tests.client import test_calls\n"),
     (directories_of_tests_mirror_the_packages, "tests/s3/test_x.py", ""),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("errors.NoSuchRoute", "send_otherwise()")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", "with suppress(UpgradeUnfinished):\n    send()\n"),
     (old_servers_are_handled_in_legacy_modules, "cli/legacy.py", '"""For old nodes."""\n'),
-    (clients_are_called_by_new_names, "cli/x.py", "await self._client.token_list()\n"),
-    (clients_are_called_by_new_names, "bench/x.py", "fs.history('/a')\n"),
-    (clients_are_called_by_new_names, "docs/how-to/x.md", "Use `Client.sync_put`.\n"),
     (one_module_owns_fsync, "raftfs/server/chunks/store.py", "import os\nos.fsync(3)\n"),
     (one_module_owns_fsync, "cli/main.py", "import os\nsync = os.fdatasync\n"),
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
@@ -527,14 +467,12 @@ VIOLATIONS = [
 
 VALID_EXAMPLES = [
     (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession(connector=KeepaliveConnector())\n"),
-    (new_names_are_used_in_tests, "tests/x.py", "root.admin.tokens.list()\ns3.create_bucket(Bucket='a')\n"),
     (no_test_module_is_imported, "tests/x.py", "from aiohttp.test_utils import RawTestServer\n"),
     (directories_of_tests_mirror_the_packages, "tests/interfaces/s3/test_x.py", ""),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "legacy.send()")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "raise UpgradeUnfinished('x')")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("(Forbidden, NoSuchRoute)", "pass")),
     (old_servers_are_handled_in_legacy_modules, "cli/legacy.py", '"""For nodes up to release 0.2.1."""\n'),
-    (clients_are_called_by_new_names, "cli/x.py", "await client.history.list('/a')\ntx.set_public('/a')\n"),
     (one_module_owns_fsync, "raftfs/common/disk/fsync.py", "import os\nos.fsync(3)\n"),
     (
         one_module_owns_fsync,

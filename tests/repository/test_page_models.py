@@ -9,7 +9,7 @@ from raftfs.models.base import _Page
 
 def test_every_returned_model_with_a_cursor_is_a_page() -> None:
     methods = [call.function for namespace in namespaces().values() for _, call in methods_of(namespace)]
-    methods += [AsyncClient.list_page, AsyncClient.export_page]
+    methods += [AsyncClient.list_page, AsyncClient._export_page]
     returned = [inspect.signature(method, eval_str=True).return_annotation for method in methods]
     with_cursor = {model for model in returned if "next" in getattr(model, "model_fields", ())}
     others = {model.__name__ for model in with_cursor if not issubclass(model, _Page)}

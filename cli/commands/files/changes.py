@@ -41,7 +41,7 @@ def tx(
         raise InvalidRequest(f"invalid transaction: {error}") from None
 
     async def commit(client: AsyncClient) -> TransactionResult:
-        return await client.commit(Transaction(request))
+        return await client._commit(Transaction(request))
 
     done = connection.run_with_client(commit)
     output.result(done, f"committed at revision {done.revision}")

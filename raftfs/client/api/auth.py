@@ -44,23 +44,23 @@ class Auth[C](Namespace[C]):
 
     _upgrade_advice = SIGN_IN_UPGRADE_ADVICE
 
-    @call(was="whoami")
+    @call
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
         """Return the name that this client is authenticated as, and its permissions. Raises Unauthorized."""
         return await self._client._fetch_json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
 
-    @call(was="providers")
+    @call
     async def providers(self, *, timeout: float | None = None) -> list[Provider]:
         """Return the identity providers that the cluster is configured with. Requires no access token."""
         return (await self._get("/v1/providers", ProviderList, timeout)).providers
 
-    @call(was="provider")
+    @call
     async def provider(self, name: str, *, timeout: float | None = None) -> ProviderDetails:
         """Return an identity provider with the sign-in flows that it supports. Requires no access token. Raises
         NotFound, ProviderUnavailable."""
         return await self._get(named_target("providers", name), ProviderDetails, timeout)
 
-    @call(was="sign_in_with_jwt")
+    @call
     async def login_with_jwt(
         self,
         jwt: str,
@@ -80,7 +80,7 @@ class Auth[C](Namespace[C]):
         """
         return await self._sign_in(timeout, s3=s3, provider=provider, jwt=Secret(jwt.strip()), expires_s=expires_s)
 
-    @call(was="sign_in_with_code")
+    @call
     async def login_with_code(
         self,
         provider: str,
@@ -98,7 +98,7 @@ class Auth[C](Namespace[C]):
         )
         return await self._sign_in(timeout, provider=provider, authorization=authorization)
 
-    @call(was="sign_in_with_device")
+    @call
     async def login_with_device(
         self, provider: str, device: DeviceAuthorization, *, timeout: float | None = None
     ) -> Credential:
@@ -130,7 +130,7 @@ class Auth[C](Namespace[C]):
             raise failures[-1]
         raise SignInFailed(f"the code {device.user_code} expired before the sign-in was approved: sign in again")
 
-    @call(was="device_authorization")
+    @call
     async def start_device_login(self, provider: str, *, timeout: float | None = None) -> DeviceAuthorization:
         """Start a device authorization flow. Show its URL and code to the person, then call ``login_with_device``.
         Raises NotFound, ProviderUnavailable, and SignInFailed if the provider does not allow this flow."""
@@ -138,13 +138,13 @@ class Auth[C](Namespace[C]):
         request = Request("POST", named_target("providers", provider) + "/device", mutation=True, timeout_s=timeout)
         return await self._fetch(request, DeviceAuthorization)
 
-    @call(was="sign_out")
+    @call
     async def logout(self, *, timeout: float | None = None) -> None:
         """Revoke the session that this client uses. Personal keys stay valid. Raises Forbidden if the client's access
         token is not a session."""
         await self._delete("/v1/session", timeout)
 
-    @call(was="key_create")
+    @call
     async def create_key(
         self,
         label: str,
@@ -174,17 +174,17 @@ class Auth[C](Namespace[C]):
             expires_s=expires_s,
         )
 
-    @call(was="key_list")
+    @call
     async def list_keys(self, *, timeout: float | None = None) -> list[TokenEntry]:
         """Return the personal keys of the person who is signed in. Raises Forbidden."""
         return (await self._get("/v1/keys", TokenList, timeout)).tokens
 
-    @call(was="key_revoke")
+    @call
     async def revoke_key(self, name: str, *, timeout: float | None = None) -> None:
         """Revoke a personal key of the person who is signed in, by its ``name``. Raises NotFound, Forbidden."""
         await self._delete(named_target("keys", name), timeout)
 
-    @call(was="temporary_key_create")
+    @call
     async def create_temporary_key(
         self, expires_s: float, grants: Iterable[str | Grant] | None = None, *, timeout: float | None = None
     ) -> TemporaryKey:

@@ -18,7 +18,6 @@ from raftfs.client.options import Configured
 from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
-from raftfs.compatibility.earlier_methods import earlier_name
 lazy from raftfs.client.http.read_holds import ReadHolds
 
 
@@ -40,7 +39,6 @@ class BaseClientMixin(Configured):
         if (pool := CLIENT_THREADS.current()) is not None:
             pool.stop_idle_threads()
 
-    @earlier_name
     def _let_go(self) -> None:
         """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
         owns the connections has stopped."""

@@ -46,7 +46,7 @@ class Buckets[C](Namespace[C]):
 
     _upgrade_advice = _UPGRADE_ADVICE
 
-    @call(was="create_bucket")
+    @call
     async def create(
         self,
         name: str,
@@ -62,7 +62,7 @@ class Buckets[C](Namespace[C]):
         body = build_model(models.buckets.BucketRequest, object_lock=lock, **settings)
         return await self._write("PUT", _bucket_url(name), body, models.buckets.Bucket, timeout)
 
-    @call(was="buckets")
+    @call
     async def list(
         self, *, history_bytes: bool = False, timeout: float | None = None
     ) -> builtins.list[models.buckets.Bucket]:
@@ -78,12 +78,12 @@ class Buckets[C](Namespace[C]):
                 return found
             cursor = page.next
 
-    @call(was="bucket")
+    @call
     async def show(self, name: str, *, timeout: float | None = None) -> models.buckets.Bucket:
         """Return the settings and usage of a bucket, which is a top-level directory. Raises NotFound."""
         return await self._get(_bucket_url(name), models.buckets.Bucket, timeout)
 
-    @call(was="set_bucket")
+    @call
     async def set(
         self,
         name: str,
@@ -109,14 +109,14 @@ class Buckets[C](Namespace[C]):
         body = build_model(models.buckets.BucketPatch, if_match=if_match, **settings)
         return await self._write("PATCH", _bucket_url(name), body, models.buckets.Bucket, timeout)
 
-    @call(was="delete_bucket")
+    @call
     async def delete(self, name: str, *, force: bool = False, timeout: float | None = None) -> None:
         """Delete a bucket, and end its public access. Raises DirectoryNotEmpty if it has files or versions, unless
         ``force`` is set. ``trash.restore`` can restore it until the cluster's ``history_age_s`` has passed. Also raises
         NotFound, ObjectLocked."""
         await self._delete(_bucket_url(name), timeout, query={"force": "true"} if force else None)
 
-    @call(was="bucket_policy")
+    @call
     async def show_policy(self, bucket: str) -> str | None:
         """Return the JSON text of a bucket's S3 policy, if it has one."""
         found = await self._get_if_supported(
@@ -124,7 +124,7 @@ class Buckets[C](Namespace[C]):
         )
         return None if found is None else found.document
 
-    @call(was="set_bucket_policy")
+    @call
     async def set_policy(self, bucket: str, document: str | None) -> None:
         """Replace a bucket's S3 policy atomically. None deletes it, and revokes the public shares in the bucket, except
         its ACL. Raises NotFound, InvalidRequest."""
@@ -145,13 +145,13 @@ class HistoryPolicies[C](Namespace[C]):
 
     _upgrade_advice = _UPGRADE_ADVICE
 
-    @call(was="history_policy")
+    @call
     async def show(self, path: StorePath, *, timeout: float | None = None) -> models.buckets.HistoryPolicyStatus:
         """Return the history policy that applies to a path, which may be that of a directory above it, and the usage of
         the kept versions below the path. ``policy`` is None if only the cluster's history applies. Raises NotFound."""
         return await self._get(_history_policy_url(path), models.buckets.HistoryPolicyStatus, timeout)
 
-    @call(was="history_policies")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[models.buckets.HistoryPolicyStatus]:
         """Return the history policies of all directories that you have permission to read, sorted by path."""
         found = list[models.buckets.HistoryPolicyStatus]()
@@ -172,7 +172,7 @@ class HistoryPolicies[C](Namespace[C]):
                 return found
             after = page.next
 
-    @call(was="set_history_policy")
+    @call
     async def set(
         self, path: StorePath, policy: models.buckets.HistoryPolicy | None, *, timeout: float | None = None
     ) -> models.buckets.HistoryPolicyStatus:

@@ -36,8 +36,6 @@ from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import IN_PLACE
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE, FramedWrite
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import MYPY, earlier_name
-from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import (
     AlreadyExists,
     DeadlineExceeded,
@@ -154,7 +152,7 @@ class FileOperationsMixin(ListingMixin):
                 )
                 return await download.read_all(), entry
 
-    async def _write(
+    async def write(
         self,
         path: StorePath,
         data: Source,
@@ -210,8 +208,6 @@ class FileOperationsMixin(ListingMixin):
             return await self._send_write_request(
                 "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock, write=write
             )
-
-    write = extended_method(_write)
 
     async def write_text(
         self,
@@ -383,7 +379,7 @@ class FileOperationsMixin(ListingMixin):
         if not is_directory:
             raise error_for_path(NotADirectory(f"{parent} is a file", outcome="not_applied"), path)
 
-    async def _append(
+    async def append(
         self,
         path: StorePath,
         data: Source,
@@ -410,8 +406,6 @@ class FileOperationsMixin(ListingMixin):
         if offset is not None:
             headers["Raftfs-Offset"] = encoding.format_integer("offset", offset)
         return await self._send_write_request("PATCH", path, data, headers, parents, ack, checksum, timeout)
-
-    append = extended_method(_append)
 
     async def mkdir(
         self,
@@ -449,7 +443,7 @@ class FileOperationsMixin(ListingMixin):
         ):
             await self._send_delete(encoding.directory_url_path(path), timeout, headers=headers)
 
-    async def _remove(
+    async def remove(
         self,
         path: StorePath,
         *,
@@ -472,8 +466,6 @@ class FileOperationsMixin(ListingMixin):
         except NotFound:
             if not missing_ok:
                 raise
-
-    remove = extended_method(_remove)
 
     async def _delete_entry(
         self, path: StorePath, recursive: bool, headers: dict[str, str], timeout: float | None
@@ -588,13 +580,13 @@ class FileOperationsMixin(ListingMixin):
         )
 
     @overload
-    def _open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> Opening[AsyncReader]: ...
+    def open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> Opening[AsyncReader]: ...
     @overload
-    def _open(
+    def open(
         self, path: StorePath, mode: Literal["wb", "xb", "ab"], **options: Unpack[WriteOptions]
     ) -> Opening[AsyncWriter]: ...
     @overload
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
@@ -604,7 +596,7 @@ class FileOperationsMixin(ListingMixin):
         **options: Unpack[ReadOptions],
     ) -> Opening[AsyncTextReader]: ...
     @overload
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: Literal["w", "wt", "x", "xt", "a", "at"],
@@ -614,7 +606,7 @@ class FileOperationsMixin(ListingMixin):
         **options: Unpack[WriteOptions],
     ) -> Opening[AsyncTextWriter]: ...
 
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: BinaryMode | TextMode = "r",
@@ -662,46 +654,14 @@ class FileOperationsMixin(ListingMixin):
 
         async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":
-                reader = await self._reader_for(path, selected)
+                reader = await self._start_reading(path, **selected)
                 return reader if "b" in mode else AsyncTextReader(reader, encoding, errors)
-            writer = await self._writer_for(path, kind, selected)
+            writer = await self._start_writing(path, kind, **selected)
             if "b" in mode:
                 return writer
             return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
 
         return Opening(open_file)
-
-    open = extended_method(_open)
-
-    async def _reader_for(self, path: StorePath, options: dict[str, Any]) -> AsyncReader:
-        """Go through the earlier method if it takes these options, because a subclass may have overridden it."""
-        start = self._start_reading if options else self.open_reader
-        return await start(path, **options)
-
-    async def _writer_for(self, path: StorePath, kind: Literal["w", "x", "a"], options: dict[str, Any]) -> AsyncWriter:
-        start = self._start_writing if options.keys() - {"parents", "lease"} else self.open_writer
-        return await start(path, kind, **options)
-
-    @earlier_name
-    async def _open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:
-        """Like ``open`` with the mode "rb"."""
-        return await self._start_reading(path, revision=revision)
-
-    @earlier_name
-    async def _open_writer(
-        self,
-        path: StorePath,
-        kind: Literal["w", "x", "a"] = "w",
-        *,
-        parents: bool = False,
-        lease: HeldLease | None = None,
-    ) -> AsyncWriter:
-        """Like ``open`` with the mode "wb", "xb" or "ab"."""
-        return await self._start_writing(path, kind, parents=parents, lease=lease)
-
-    if MYPY:
-        open_reader = _open_reader
-        open_writer = _open_writer
 
     async def _start_reading(self, path: StorePath, **options: Unpack[ReadOptions]) -> AsyncReader:
         timeout = options.get("timeout")

@@ -35,7 +35,7 @@ _OLD_RELEASE = "the server runs a release that cannot list or undo an author's c
 class History[C](Namespace[C]):
     """Old versions of files, and positions in the history of the store."""
 
-    @call(was="history")
+    @call
     async def list(
         self,
         path: StorePath,
@@ -58,7 +58,7 @@ class History[C](Namespace[C]):
             self._client, lambda client: History(client).list(path, limit=limit, before=before, timeout=timeout)
         )
 
-    @call(was="find_version")
+    @call
     async def show(
         self, path: StorePath, version_id: str, *, timeout: float | None = None
     ) -> models.Version | models.Removal | None:
@@ -69,7 +69,7 @@ class History[C](Namespace[C]):
             return page.versions[0]
         return next(iter(page.removals), None)
 
-    @call(was="forget")
+    @call
     async def delete(
         self,
         path: StorePath,
@@ -123,7 +123,7 @@ class History[C](Namespace[C]):
         body.bypass_governance = True
         return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
 
-    @call(was="tag_version")
+    @call
     async def tag(
         self, path: StorePath, version_id: str, tags: Mapping[str, str], *, timeout: float | None = None
     ) -> None:
@@ -135,7 +135,7 @@ class History[C](Namespace[C]):
         request = json_request("POST", "/v1/version-tags", body, timeout)
         await self._send(dataclasses.replace(request, ok_statuses=frozenset({204})))
 
-    @call(was="changes_by")
+    @call
     async def changes(
         self,
         author: str,
@@ -166,7 +166,7 @@ class History[C](Namespace[C]):
             lambda client: History(client).changes(author, since=first, until=last, limit=limit, timeout=timeout),
         )
 
-    @call(was="undo")
+    @call
     async def undo(
         self,
         author: str,
@@ -205,7 +205,7 @@ class History[C](Namespace[C]):
                 return page.model_copy(update={"changes": [*changes.values()]})
             body.cursor = page.next
 
-    @call(was="revision_at")
+    @call
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
         """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
         such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``. Any other string
@@ -229,7 +229,7 @@ class History[C](Namespace[C]):
         request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
         return (await send_page_request(self._client._fetch_listing, request, skip_pruned=True)).revision
 
-    @call(was="bookmark")
+    @call
     async def bookmark(self, after: models.Bookmark | None = None, *, timeout: float | None = None) -> models.Bookmark:
         """Return a bookmark, which identifies the current position in the store's history.
 

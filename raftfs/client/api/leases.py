@@ -19,8 +19,6 @@ from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.signatures import listing_arguments
 from raftfs.common import paths
-from raftfs.compatibility.earlier_methods import is_overridden
-from raftfs.compatibility.earlier_names import EarlierAsyncNames
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models.validation import build_model
 lazy from raftfs.common import name_hints
@@ -148,7 +146,7 @@ class LeaseMixin(BaseClientMixin):
 class Leases[C](Namespace[C]):
     """Single requests for leases. ``lease`` combines them, and renews the lease in the background."""
 
-    @call(was="lease_acquire")
+    @call
     async def acquire(
         self,
         name: str,
@@ -168,7 +166,7 @@ class Leases[C](Namespace[C]):
             self._client._transport, acquiring, lambda entry: self.release(body.name, entry.token)
         )
 
-    @call(was="lease_renew")
+    @call
     async def renew(
         self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
     ) -> AcquiredLease:
@@ -177,14 +175,14 @@ class Leases[C](Namespace[C]):
         body = build_model(models.LeaseRenewal, token=token, ttl_s=ttl_s)
         return await self._write("PATCH", f"/v1/leases{quote_path(name)}", body, models.LeaseEntry, timeout)
 
-    @call(was="lease_release")
+    @call
     async def release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
         """Release a lease. Without ``token``, the lease is revoked no matter which client holds it. Raises LeaseLost,
         and NotFound if the lease is not held."""
         query = {} if token is None else {"token": str(token)}
         await self._delete(f"/v1/leases{quote_path(name)}", timeout, query=query)
 
-    @call(was="lease_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[models.LeaseEntry]:
         """Return all currently held leases, sorted by name."""
         return (await self._get("/v1/leases", models.LeaseList, timeout)).leases
@@ -253,8 +251,6 @@ class AsyncLease(HeldLease):
 
     async def _try_acquire_uncontended(self, waiter: LeaseWaiter) -> bool:
         """Acquire the lease with one request, if nobody holds or awaits it. Return False to join its queue instead."""
-        if is_overridden(self._calls, EarlierAsyncNames, "lease_acquire"):
-            return False
         body = _build_request(self.name, self._holder, self._ttl_s).model_copy(update={"if_no_waiters": True})
         sent_s = time.monotonic()
         try:

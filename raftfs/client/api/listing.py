@@ -24,7 +24,6 @@ from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import LOOKUP, PARENT_INODE, WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import MYPY, earlier_name, is_overridden
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
@@ -156,7 +155,7 @@ class ListingMixin(BaseClientMixin):
                 return None, True
             raise responses.parse_error(response.status, response.headers, b"", url)
 
-        if path != paths.ROOT and not is_overridden(self, ListingMixin, "stat"):
+        if path != paths.ROOT:
             target = encoding.file_url_path(path)
             request = Request("HEAD", target, _LOOKUP_STATUSES, headers={LOOKUP: "true"}, timeout_s=timeout)
             try:
@@ -269,11 +268,6 @@ class ListingMixin(BaseClientMixin):
         ):
             yield page.entries
 
-    @earlier_name
-    def _iterdir(self, path: StorePath = "/") -> AsyncIterator[Entry]:
-        """Iterate over the entries of a directory. This is ``list`` without options, named as in ``pathlib``."""
-        return self.list(path)
-
     @flatten_batches
     async def glob(
         self,
@@ -353,7 +347,6 @@ class ListingMixin(BaseClientMixin):
                 yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
                 pending += [paths.join(directory, name) for name in reversed(directories)]
 
-    @earlier_name
     async def _export_page(
         self,
         path: StorePath = "/",
@@ -377,10 +370,11 @@ class ListingMixin(BaseClientMixin):
         cursor = page.next
         return page._continue_with(
             self,
-            lambda client: client.export_page(path, cursor=cursor, data_since=data_since, limit=limit, timeout=timeout),
+            lambda client: client._export_page(
+                path, cursor=cursor, data_since=data_since, limit=limit, timeout=timeout
+            ),
         )
 
-    @earlier_name
     def _export_pages(
         self,
         path: StorePath = "/",
@@ -421,10 +415,6 @@ class ListingMixin(BaseClientMixin):
             yield [await to_thread(export_pages.decode_page, body, url)]
 
         return BatchIterator(pages())
-
-    if MYPY:
-        export_page = _export_page
-        export_pages = _export_pages
 
 
 async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:

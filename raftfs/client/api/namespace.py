@@ -1,10 +1,10 @@
 """``Namespace`` and ``call``, with which a method such as ``fs.snapshots.create`` is written once for both clients."""
 
 import functools
+import inspect
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
-from importlib import import_module
-from typing import Any, ClassVar, Concatenate, Self, overload
+from typing import Any, ClassVar, Concatenate, Protocol, cast, overload
 
 from pydantic import BaseModel
 
@@ -14,16 +14,26 @@ from raftfs.client.argument_types import blame_argument
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common.redaction import redact_arguments, secret_positions
-from raftfs.compatibility.earlier_methods import NAMESPACE_NAMES, add_method
-from raftfs.compatibility.earlier_names import HIDDEN_NAMES, EarlierAsyncNames, EarlierBlockingNames
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 
-CALLS: dict[str, Call[..., Any]] = {}
-"""The methods of the namespaces that have been imported, by their names on the clients."""
+
+class Blocking:
+    """The base class of ``Client``, by which type checkers know that the methods of its namespaces block."""
 
 
-class Namespace[C]:
-    """A group of methods of the client ``C``. They always run on a namespace of the asynchronous client."""
+class NamespaceOwner:
+    """A client or a namespace that has namespaces as its attributes."""
+
+    __slots__ = ()
+
+    @staticmethod
+    def _namespace_class(namespace: type[Namespace[Any]]) -> type[Namespace[Any]]:
+        """Return the class that this owner uses for a namespace. A blocking owner substitutes a subclass."""
+        return namespace
+
+
+class Namespace[C](NamespaceOwner):
+    """A group of methods of the client ``C``. They are coroutines, which always run with an asynchronous client."""
 
     __slots__ = ("__dict__", "_client")
     _client: ListingMixin
@@ -73,6 +83,21 @@ class Namespace[C]:
             await self._client._transport.send(request, read_response)
 
 
+def bind(namespace: type[Namespace[Any]], client: NamespaceOwner) -> Namespace[Any]:
+    """Return a client's instance of a namespace."""
+    return client._namespace_class(namespace)(client)
+
+
+def coroutine_methods(namespace: type[Namespace[Any]]) -> dict[str, Callable[..., Any]]:
+    """Return the public methods of a namespace, in the order of their definitions."""
+    return {
+        name: value
+        for base in reversed(namespace.__mro__)
+        for name, value in vars(base).items()
+        if not name.startswith("_") and inspect.iscoroutinefunction(value)
+    }
+
+
 @contextmanager
 def advising_upgrade(advice: str | None) -> Iterator[None]:
     """Report an unknown route as UpgradeUnfinished with this message, unless it is None."""
@@ -84,90 +109,29 @@ def advising_upgrade(advice: str | None) -> Iterator[None]:
         raise UpgradeUnfinished(advice, outcome="not_applied") from None
 
 
-class Call[**P, T]:
-    """A method of a namespace. It resolves to the client's method ``client_name``, which is blocking or asynchronous
-    like that client, and which a subclass may have overridden."""
-
-    def __init__(self, function: Callable[..., Coroutine[Any, Any, T]], was: str | None) -> None:
-        self.function = function
-        self.client_name = was or f"_{function.__qualname__.replace('.', '_')}"
-
-    def __set_name__(self, namespace: type[Namespace[Any]], name: str) -> None:
-        function = self.function
-        secrets = secret_positions(function)
-
-        @functools.wraps(function)
-        def start(client: object, /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, T]:
-            return function(namespace(client), *args, **kwargs)
-
-        @functools.wraps(function)
-        async def run(client: object, /, *args: Any, **kwargs: Any) -> T:
-            if secrets:
-                args = redact_arguments(secrets, args, kwargs)
-            try:
-                return await start(client, *args, **kwargs)
-            except (AttributeError, TypeError) as error:
-                blame_argument(error, function, args, kwargs)
-                raise
-
-        self.namespace = namespace
-        self.start = start  # unlike ``run``, it rejects wrong arguments before it is awaited
-        self.run = run
-        CALLS[self.client_name] = self
-        declare_method(self.client_name, namespace.__module__)
+class Call[**P, T](Protocol):
+    """The type of a namespace's method, which is blocking or asynchronous like the client."""
 
     @overload
-    def __get__(self, namespace: None, owner: type) -> Self: ...
+    def __get__(self, namespace: None, owner: type) -> Callable[Concatenate[Any, P], Any]: ...
     @overload
-    def __get__(self, namespace: Namespace[EarlierBlockingNames], owner: type) -> Callable[P, T]: ...
+    def __get__(self, namespace: Namespace[Blocking], owner: type) -> Callable[P, T]: ...
     @overload
     def __get__(self, namespace: Namespace[object], owner: type) -> Callable[P, Coroutine[Any, Any, T]]: ...
 
-    def __get__(self, namespace: Namespace[Any] | None, owner: type) -> Any:
-        if namespace is None:
-            return self
-        method = getattr(namespace._client, self.client_name)
-        return method.__call__ if isinstance(method, Namespace) else method  # type: ignore[operator]
 
+def call[**P, T](function: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Call[P, T]:
+    """Declare a method of a namespace. It redacts secrets, and names an argument that has the wrong type."""
+    secrets = secret_positions(function)
 
-def call[**P, T](
-    was: str | None = None,
-) -> Callable[[Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]], Call[P, T]]:
-    """Declare a method of a namespace. ``was``: the name that it had on the client in a release, if any."""
-    return lambda function: Call(function, was)
+    @functools.wraps(function)
+    async def run(namespace: object, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        if secrets:
+            args = redact_arguments(secrets, args, kwargs)
+        try:
+            return await function(namespace, *args, **kwargs)
+        except (AttributeError, TypeError) as error:
+            blame_argument(error, function, args, kwargs)
+            raise
 
-
-def declare_method(name: str, module: str) -> None:
-    """Give both clients the method ``name``, which a namespace in ``module`` implements, without importing that."""
-    if name not in NAMESPACE_NAMES:
-        HIDDEN_NAMES.add(name)
-    for base in (EarlierAsyncNames, EarlierBlockingNames):
-        if name not in vars(base):
-            setattr(base, name, _DeclaredMethod(base, name, module))
-
-
-class _DeclaredMethod:
-    """Replaces itself with the real method on first use. A blocking method evaluates its annotations, so creating all
-    of them in advance would import all models."""
-
-    def __init__(self, base: type, name: str, module: str) -> None:
-        self._base = base
-        self._name = name
-        self._module = module
-
-    def __get__(self, client: object, owner: Any) -> Any:
-        method = self._load()
-        function = method.run if self._base is EarlierAsyncNames else owner._blocking_method(method.start)
-        add_method(self._base, self._name, function, method.namespace)
-        return vars(self._base)[self._name].__get__(client, owner)
-
-    def _load(self) -> Call[..., Any]:
-        import_module(self._module)  # also waits for another thread that is in the middle of this import
-        return CALLS[self._name]
-
-    @property
-    def __wrapped__(self) -> Callable[..., Any]:
-        """``Mock(spec=...)`` finds coroutine functions without calling ``__get__``."""
-        if self._base is not EarlierAsyncNames:
-            raise AttributeError("__wrapped__")
-        return self._load().run
+    return cast("Call[P, T]", run)

@@ -25,7 +25,7 @@ _SHARE_LINK_PREFIX = "/s/"
 class Shares[C](Namespace[C]):
     """Share links and public files."""
 
-    @call(was="share")
+    @call
     async def create(
         self,
         path: StorePath,
@@ -56,7 +56,7 @@ class Shares[C](Namespace[C]):
         """
         return (await self._create_share(path, expires_s, password, public, listing, revision, timeout))[0]
 
-    @call(was="shares")
+    @call
     async def list(self, *, token: str | None = None, timeout: float | None = None) -> builtins.list[ShareEntry]:
         """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
         ``admin.tokens.revoke(token, shares=True)`` would revoke."""
@@ -67,7 +67,7 @@ class Shares[C](Namespace[C]):
                 raise
         return [one for one in await self.list(timeout=timeout) if one.maker == token]
 
-    @call(was="unshare")
+    @call
     async def delete(self, share: StorePath, *, timeout: float | None = None) -> None:
         """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``list``,
         or a path, which revokes all shares of that path and makes its current version private (see ``set_public``).
@@ -88,7 +88,7 @@ class Shares[C](Namespace[C]):
         for name in names:
             await self._delete(named_target("shares", name), timeout)
 
-    @call(was="set_public")
+    @call
     async def set_public(
         self,
         path: StorePath,

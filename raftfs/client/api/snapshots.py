@@ -13,7 +13,7 @@ from raftfs.models.validation import build_model
 class SnapshotCatalog[C](Namespace[C]):
     """Creates, lists and deletes snapshots."""
 
-    @call(was="snapshot_create")
+    @call
     async def create(
         self,
         name: str,
@@ -36,12 +36,12 @@ class SnapshotCatalog[C](Namespace[C]):
         body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s, locked=locked or None)
         return await self._write("POST", "/v1/snapshots", body, SnapshotEntry, timeout)
 
-    @call(was="snapshot_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
         """Return all snapshots, sorted by name."""
         return (await self._get("/v1/snapshots", SnapshotList, timeout)).snapshots
 
-    @call(was="snapshot_delete")
+    @call
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound, and
         ObjectLocked for a locked snapshot."""

@@ -186,7 +186,7 @@ async def run_until_unchanged(
         while True:
             reads = ReadSet(client, timeout)
             attempt: Attempt[Any] = await call_for_result(run_function, reads, streams)  # type: ignore[arg-type]
-            changed = await _finish(attempt, reads, partial(client.commit, lease=lease, timeout=timeout))
+            changed = await _finish(attempt, reads, partial(client._commit, lease=lease, timeout=timeout))
             if changed is None:
                 return attempt
             if not await retries.pause():

@@ -29,7 +29,6 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import DeadlineExceeded
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.validation import build_model
@@ -50,7 +49,6 @@ class Transaction:
     previous ones. They are committed when the block ends, or discarded if it raises an exception. After that,
     every method raises ValueError."""
 
-    _has_ended = False  # for a transaction that release 0.3.0 has pickled
     _spool: Spool | None = None
     _streams: StreamCopies | None = None
     _is_blocking = False  # it belongs to a ``Client``, whose event loop is not the caller's
@@ -502,9 +500,8 @@ class TransactionMixin(ListingMixin):
     async def _commit_block(self, tx: Transaction, lease: HeldLease | None, timeout: float | None) -> None:
         """Unlike ``commit``, whose errors the gateways translate for their protocols, raise those of single calls."""
         with like_single_calls(tx):
-            await self.commit(tx, lease=lease, timeout=timeout)
+            await self._commit(tx, lease=lease, timeout=timeout)
 
-    @earlier_name
     async def _commit(
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> models.transactions.TransactionResult:
@@ -517,9 +514,6 @@ class TransactionMixin(ListingMixin):
         except BaseException:
             asked._has_ended = had_ended  # the caller may amend it and try again
             raise
-
-    if MYPY:
-        commit = _commit
 
     async def _send_transaction(
         self, asked: Transaction, lease: HeldLease | None, timeout: float | None

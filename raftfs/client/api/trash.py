@@ -29,7 +29,7 @@ class Trash[C](Namespace[C]):
 
     _client: FileOperationsMixin
 
-    @call(was="removed")
+    @call
     async def list(
         self,
         path: StorePath = "/",
@@ -55,7 +55,7 @@ class Trash[C](Namespace[C]):
             self._client, lambda client: Trash(client).list(path, limit=limit, before=before, timeout=timeout)
         )
 
-    @call(was="undelete")
+    @call
     async def restore(
         self,
         path: StorePath,

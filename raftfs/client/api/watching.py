@@ -22,7 +22,6 @@ from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
@@ -127,7 +126,7 @@ class WatchMixin(ListingMixin):
             return await legacy.bookmark_at(History(self).bookmark, revision, after)
 
     @listing_arguments
-    def _watch(
+    def watch(
         self,
         path: StorePath = "/",
         *,
@@ -153,8 +152,6 @@ class WatchMixin(ListingMixin):
         if timeout is not None:
             check_duration("timeout", timeout)
         return AsyncWatch(partial(self._watch_with_bookmarks, path), since, timeout)
-
-    watch = extended_method(_watch)
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: StoreRevision | models.Bookmark | None = None, *, progress: bool = False

@@ -5,7 +5,7 @@ import io
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import cache, partial, wraps
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -23,6 +23,7 @@ from raftfs import limits, models
 from raftfs.client import api
 from raftfs.client.api.file_objects.open_options import OpenOptions, ReadOptions, WriteOptions, select_options
 from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.namespace import Blocking, Namespace, bind, coroutine_methods
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.update_queue import allowing_nested_updates
 from raftfs.client.argument_types import blame_argument
@@ -32,7 +33,6 @@ from raftfs.client.blocking.iterators import BlockingIterator, Watch
 from raftfs.client.blocking.log_relay import LOG_RELAY
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.callbacks import CallbackRelay
-from raftfs.client.earlier_names import EarlierBlockingNames
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
@@ -44,9 +44,6 @@ from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
 from raftfs.common.redaction import redact_arguments, redact_keywords, secret_positions
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.compatibility.earlier_signatures import extended_method
-from raftfs.models import Entry
 from raftfs.models.base import _Page
 lazy from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 lazy from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
@@ -106,6 +103,34 @@ def iterator_method[**P, T](
     return run
 
 
+@cache
+def blocking_namespace(namespace: type[Namespace[Any]]) -> type[Namespace[Any]]:
+    """Return the subclass of a namespace that ``Client`` uses, in which each coroutine method is a blocking one."""
+    attributes: dict[str, Any] = {
+        "__doc__": namespace.__doc__,
+        "__module__": namespace.__module__,
+        "__reduce__": lambda self: (bind, (namespace, self._client)),
+        "__slots__": (),
+        "_namespace_class": staticmethod(blocking_namespace),
+        "_run_on_loop": property(lambda self: self._client._run_on_loop),
+    }
+    for name, method in coroutine_methods(namespace).items():
+        blocking = blocking_method(_on_async_client(namespace, inspect.unwrap(method)))
+        blocking.__qualname__ = method.__qualname__
+        attributes[name] = blocking
+    return type(namespace.__name__, (namespace,), attributes)
+
+
+def _on_async_client(namespace: type[Namespace[Any]], method: Callable[..., Any]) -> Callable[..., Any]:
+    """Make a method of a namespace callable like one of ``AsyncClient``."""
+
+    @wraps(method)
+    def start(client: AsyncClient, /, *args: Any, **kwargs: Any) -> Any:
+        return method(namespace(client), *args, **kwargs)
+
+    return start
+
+
 def with_docstring_of[C: Callable[..., Any]](original: Callable[..., Any]) -> Callable[[C], C]:
     def decorate(call: C) -> C:
         call.__doc__ = original.__doc__
@@ -118,7 +143,7 @@ _lock = native_reentrant_lock()  # held while a client starts or is closed, whic
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have been started
 
 
-class Client(Configured, Namespaces, EarlierBlockingNames):
+class Client(Configured, Namespaces, Blocking):
     __doc__ = (AsyncClient.__doc__ or "").replace(
         "Calls may run concurrently.", "The client is thread-safe. Use it in a ``with`` block, or call ``close``."
     )
@@ -187,7 +212,9 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         runtime = self._get_runtime()
         return runtime.run(call(runtime.client), relay)
 
-    _blocking_method = staticmethod(blocking_method)  # for the methods of namespaces
+    @staticmethod
+    def _namespace_class(namespace: type[Namespace[Any]]) -> type[Namespace[Any]]:
+        return blocking_namespace(cast(type, namespace))  # mypy doubts that this class is hashable
 
     read = blocking_method(AsyncClient.read)
     stat = blocking_method(AsyncClient.stat)
@@ -197,19 +224,19 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     read_text = blocking_method(AsyncClient.read_text)
     read_with_stat = blocking_method(AsyncClient.read_with_stat)
     update = allowing_nested_updates(blocking_method(AsyncClient.update))
-    write = extended_method(blocking_method(AsyncClient._write))
+    write = blocking_method(AsyncClient.write)
     write_text = blocking_method(AsyncClient.write_text)
-    append = extended_method(blocking_method(AsyncClient._append))
+    append = blocking_method(AsyncClient.append)
     mkdir = blocking_method(AsyncClient.mkdir)
     rmdir = blocking_method(AsyncClient.rmdir)
-    remove = extended_method(blocking_method(AsyncClient._remove))
+    remove = blocking_method(AsyncClient.remove)
     rename = blocking_method(AsyncClient.rename)
     copy = blocking_method(AsyncClient.copy)
     compose = blocking_method(AsyncClient.compose)
     set_metadata = blocking_method(AsyncClient.set_metadata)
 
-    put = extended_method(blocking_method(AsyncClient._put))
-    get = extended_method(blocking_method(AsyncClient._get))
+    put = blocking_method(AsyncClient.put)
+    get = blocking_method(AsyncClient.get)
     put_tree = blocking_method(AsyncClient.put_tree)
     get_tree = blocking_method(AsyncClient.get_tree)
 
@@ -222,7 +249,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     @listing_arguments
     @with_docstring_of(AsyncClient.watch)
-    def _watch(
+    def watch(
         self,
         path: StorePath = "/",
         *,
@@ -231,19 +258,12 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     ) -> Watch:
         return Watch(self._run_on_loop, self._get_runtime().client.watch(path, since=since, timeout=timeout))
 
-    watch = extended_method(_watch)
-
-    @earlier_name
-    @with_docstring_of(AsyncClient.iterdir)
-    def _iterdir(self, path: StorePath = "/") -> Iterator[Entry]:
-        return self.list(path)
-
     @overload
-    def _open(
+    def open(
         self, path: StorePath, mode: Literal["rb"], buffering: int = ..., **options: Unpack[ReadOptions]
     ) -> ReadableFile: ...
     @overload
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: Literal["wb", "xb", "ab"],
@@ -253,11 +273,11 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         **options: Unpack[WriteOptions],
     ) -> WritableFile: ...
     @overload
-    def _open(
+    def open(
         self, path: StorePath, mode: ReadWriteMode, buffering: int = ..., **options: Unpack[WriteOptions]
     ) -> ReadWriteFile: ...
     @overload
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
@@ -269,7 +289,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         **options: Unpack[ReadOptions],
     ) -> ReadableTextFile: ...
     @overload
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: Literal["w", "wt", "x", "xt", "a", "at", "w+", "x+"],
@@ -283,7 +303,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     ) -> WritableTextFile: ...
 
     @with_docstring_of(AsyncClient.open)
-    def _open(
+    def open(
         self,
         path: StorePath,
         mode: BinaryMode | TextMode | ReadWriteMode | ReadWriteTextMode = "r",
@@ -303,12 +323,10 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         file = ReadWriteFile(raw, buffering) if parsed.is_read_write else WritableFile(raw, buffering)
         return file if parsed.is_binary else WritableTextFile(file, parsed)
 
-    open = extended_method(_open)
-
     def _open_for_reading(
         self, path: StorePath, mode: FileMode, options: dict[str, Any]
     ) -> ReadableFile | ReadableTextFile:
-        reader = self._run_on_loop(lambda c: c._reader_for(path, options))
+        reader = self._run_on_loop(lambda c: c._start_reading(path, **options))
         raw = RawReader(self._get_runtime, reader, str(path))
         file = ReadableFile(raw, max(mode.buffering, limits.CLIENT_SEEK_BYTES))
         return file if mode.is_binary else ReadableTextFile(file, mode)
@@ -326,7 +344,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
             seekable = False
         if isinstance(options.get("metadata"), Mapping):
             options["metadata"] = dict(options["metadata"])  # on this thread, because it may run the caller's code
-        writer = self._run_on_loop(lambda c: c._writer_for(path, kind, options))
+        writer = self._run_on_loop(lambda c: c._start_writing(path, kind, **options))
         keeps_copy = False
         if seekable is None and kind != "a":
             keeps_copy = not self._run_on_loop(

@@ -27,7 +27,7 @@ class _Backend:
         self._key = key
         self._users = {user}
         self._is_retired = False
-        self.client = AsyncClient.from_options(options)
+        self.client = AsyncClient._from_options(options)
         self.thread = EventLoopThread(relays_logs=True)
         _running[self] = True
 

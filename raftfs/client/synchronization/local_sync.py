@@ -230,7 +230,7 @@ async def list_remote_tree(
     pruned_files: list[str] = []
     listed_revision = StoreRevision(0)
     try:
-        async with aclosing(client.export_pages(top, revision=revision, skip_pruned=omissions is not None)) as pages:
+        async with aclosing(client._export_pages(top, revision=revision, skip_pruned=omissions is not None)) as pages:
             async for page in pages:
                 listed_revision = page.revision
                 if holds is not None:
@@ -389,7 +389,7 @@ class _Upload:
 
         await self._create_restricted_directories(wanted)
         concurrency = self.options.concurrency
-        sent = await self.client.send_files(
+        sent = await self.client._send_files(
             files, empty, self.report, concurrency, "quorum", handle_error, metadata_for_stat, conditions=conditions
         )
         sent |= await tree_upload.upload_links(self.client, links, "quorum", handle_error, conditions)
@@ -478,7 +478,7 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
             else:
                 transaction.remove(entry.path, if_match=entry.revision)
         try:
-            await client.commit(transaction)
+            await client._commit(transaction)
         except _ENTRY_CHANGED_ERRORS:
             # One changed entry fails the whole transaction. Split the batch until that entry is alone, and keep it.
             if len(group) > 1:
@@ -654,7 +654,7 @@ async def _download_files(
                         del sizes[entry.path]
                 if target.is_omitted(name):
                     del sizes[entry.path]
-        await client.fetch_files(
+        await client._fetch_files(
             target.top,
             sizes,
             target.path_for_stored,

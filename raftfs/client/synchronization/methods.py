@@ -29,7 +29,7 @@ class Sync[C](Namespace[C]):
 
     _client: FileTransferMixin
 
-    @call(was="sync_put")
+    @call
     async def put(
         self,
         local: StrPath,
@@ -66,7 +66,7 @@ class Sync[C](Namespace[C]):
         )
         return await local_sync.sync_to_store(self._client, Path(local), paths.normalize(remote), options, on_error)
 
-    @call(was="sync_get")
+    @call
     async def get(
         self,
         remote: StorePath,
@@ -106,7 +106,7 @@ class Sync[C](Namespace[C]):
         omissions.raise_unless_reported()
         return summary
 
-    @call(was="sync_copy")
+    @call
     async def copy(
         self,
         source: StorePath,
@@ -144,7 +144,7 @@ class Sync[C](Namespace[C]):
         omissions.raise_unless_reported()
         return summary
 
-    @call(was="sync_both")
+    @call
     async def both(
         self,
         local: StrPath,
@@ -200,7 +200,7 @@ class Snapshots[C](SnapshotCatalog[C]):
 
     _client: FileTransferMixin
 
-    @call(was="restore")
+    @call
     async def restore(
         self, path: StorePath, *, revision: StoreRevision | None = None, at: Moment | None = None, dry_run: bool = False
     ) -> RestoreSummary:

@@ -261,7 +261,7 @@ class _RemoteSyncRun:
             if changes := self._inherited_metadata_removals(entry):
                 transaction.set_metadata(path, changes)
         try:
-            await self._target_client.commit(transaction)
+            await self._target_client._commit(transaction)
         except RaftfsError as error:
             if not transfer.is_batch_rejection(error):
                 raise

@@ -353,7 +353,7 @@ class _Restorer:
         transaction = Transaction()
         transaction.operations += steps
         try:
-            await self._client.commit(transaction)
+            await self._client._commit(transaction)
             self.has_changed_files = True
         except (*_PATH_ERRORS, errors.Forbidden, errors.QuotaExceeded) as error:
             if len(steps) > 1:

@@ -36,7 +36,7 @@ class RemoteTree(NamedTuple):
 
     async def _pages(self, path: str, page_size: int) -> AsyncGenerator[list[TreeEntry]]:
         skip_pruned = self.pruned is not None
-        pages = self.client.export_pages(
+        pages = self.client._export_pages(
             path, revision=self.revision, data_since=self.data_since, limit=page_size, skip_pruned=skip_pruned
         )
         try:

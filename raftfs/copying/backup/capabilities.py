@@ -7,8 +7,6 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
-from raftfs.client.api.admin.cluster import Cluster
-from raftfs.client.api.auth import Auth
 from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
@@ -39,7 +37,7 @@ class Capabilities(NamedTuple):
 
 
 async def is_admin(client: AsyncClient) -> bool:
-    grants = (await Auth(client).whoami()).grants
+    grants = (await client.auth.whoami()).grants
     return any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
 
 
@@ -54,7 +52,7 @@ async def _wait_for_format(client: AsyncClient) -> int:
     """Return the cluster's data format. A restore often follows the first start, when it is not chosen yet."""
     deadline_s = time.monotonic() + 2 * limits.FORMING_S_MAX
     while True:
-        found = (await Cluster(client).status()).format
+        found = (await client.admin.cluster.status()).format
         if found != UNDECIDED or time.monotonic() > deadline_s:
             return found or 0
         await asyncio.sleep(limits.FORMING_POLL_S)

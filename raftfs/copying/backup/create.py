@@ -9,7 +9,6 @@ from typing import IO, cast
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.admin.cluster import Cluster
 from raftfs.client.argument_types import check_local_path, local_path, wrong_type
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
@@ -62,7 +61,7 @@ async def create(
     directory = local_backup_path(directory)
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
-    cluster_id = (await Cluster(client).status()).cluster_id
+    cluster_id = (await client.admin.cluster.status()).cluster_id
     target = await open_in_thread(BackupDirectory.open_or_create, directory, cluster_id)
     with closing(target), closing(await open_in_thread(BundledChunkCatalog, target)) as catalog:
         earlier = await run_in_thread(newest_backup_per_history, target)
@@ -105,7 +104,7 @@ async def create_tar(
 
 
 async def _write_tar(client: AsyncClient, stream: IO[bytes], where: str, options: BackupOptions) -> Created:
-    cluster_id = (await Cluster(client).status()).cluster_id
+    cluster_id = (await client.admin.cluster.status()).cluster_id
     target = await open_in_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundledChunkCatalog()) as catalog:
         done = await BackupRun(client, target, catalog, target.manifest, options).run(cluster_id, [])

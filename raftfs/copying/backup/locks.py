@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.client import AsyncClient
-from raftfs.client.api.admin.object_lock import Retention
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import ObjectLock
@@ -21,7 +20,7 @@ async def iter_locked_versions(client: AsyncClient, path: str) -> AsyncGenerator
     """Yield the locked versions at or below a path, sorted by path and then oldest first."""
     cursor = None
     while True:
-        page = await Retention(client).list(path, cursor=cursor)
+        page = await client.admin.retention.list(path, cursor=cursor)
         for version in page.versions:
             yield version
         if (cursor := page.next) is None:
@@ -51,10 +50,10 @@ async def add_protection(
     if (missing := missing_protection(present, wanted)) is None:
         return
     if missing.legal_hold:
-        await Retention(client).hold(path, True, revision=revision)
+        await client.admin.retention.hold(path, True, revision=revision)
     if missing.mode is not None:
         changes_mode = present is not None and present.mode not in (None, missing.mode)
-        await Retention(client).set(
+        await client.admin.retention.set(
             path, missing.mode, missing.retain_until_ms, revision=revision, bypass_governance=changes_mode
         )
 

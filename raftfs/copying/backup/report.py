@@ -16,7 +16,6 @@ import msgspec
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
-from raftfs.client.api.admin.cluster import Cluster
 from raftfs.client.argument_types import local_path
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
@@ -83,7 +82,7 @@ async def send_report(client: AsyncClient, file: StrPath) -> None:
         report = msgspec.json.decode(data, type=_Report)
     except msgspec.MsgspecError, UnicodeDecodeError:
         raise InvalidRequest(f"{file} was not written by `raftfs backup create --defer-report FILE DEST`") from None
-    cluster_id = (await Cluster(client).status()).cluster_id
+    cluster_id = (await client.admin.cluster.status()).cluster_id
     if report.cluster_id != cluster_id:
         raise Conflict(f"{file} describes a backup of cluster {report.cluster_id}, not of {cluster_id}")
     await _send(client, report)

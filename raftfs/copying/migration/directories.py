@@ -78,7 +78,7 @@ class DirectoryCleaner:
 
     async def clean(self) -> None:
         with suppress(errors.NotFound):  # a dry run has not created the bucket
-            async with aclosing(self._run.target.export_pages(self._bucket.path)) as pages:
+            async with aclosing(self._run.target._export_pages(self._bucket.path)) as pages:
                 async for page in pages:
                     for entry in page.entries:
                         await self._visit(entry)
@@ -138,7 +138,7 @@ class DirectoryCleaner:
                 changes.set_public(entry.path, False)
             changes._attribute_to(IMPORTER)
         try:
-            await self._run.target.commit(changes)
+            await self._run.target._commit(changes)
         except (errors.DirectoryNotEmpty, errors.PreconditionFailed, errors.NotFound, errors.ObjectLocked) as error:
             self._run.add_difference("key", name, f"it cannot be deleted in raftfs ({error.code})")
             return False

@@ -12,16 +12,6 @@ from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.admin.bindings import Bindings
-from raftfs.client.api.admin.cluster import Cluster
-from raftfs.client.api.admin.lifecycle import LifecycleRules
-from raftfs.client.api.admin.object_lock import Retention
-from raftfs.client.api.admin.quotas import Quotas
-from raftfs.client.api.admin.tokens import Tokens
-from raftfs.client.api.admin.users import Policies
-from raftfs.client.api.auth import Auth
-from raftfs.client.api.buckets import Buckets, HistoryPolicies
-from raftfs.client.api.shares import Shares
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
@@ -223,7 +213,7 @@ class _Writer:
         groups.append([one for one in changes if one.key in SCHEDULE_SETTINGS])
         for group in filter(None, groups):
             try:
-                await Cluster(self._client).set_settings({one.key: one.new for one in group})
+                await self._client.admin.cluster.set_settings({one.key: one.new for one in group})
             except _REJECTIONS as error:
                 for change in group:
                     self._report(change, error)
@@ -231,7 +221,7 @@ class _Writer:
                 self.made += group
 
     async def _without_own_token(self, changes: list[Change]) -> list[Change]:
-        name = (await Auth(self._client).whoami()).name
+        name = (await self._client.auth.whoami()).name
         for change in changes:
             if change.key == name and change.old is not None and not _is_same_credential(change.old, change.new):
                 reason = "the cluster's token with this name is in use for the copy, so it stays as it is"
@@ -264,7 +254,7 @@ class _Writer:
 
     async def _write(self, change: Change) -> None:
         if change.section == "cors_origins":
-            await Cluster(self._client).set_cors(change.new)
+            await self._client.admin.cluster.set_cors(change.new)
         elif change.section == "buckets":
             await self._write_bucket(change)
         elif change.section == "locks":
@@ -283,7 +273,7 @@ class _Writer:
                     self._omissions.add(NOUNS["rules"], reason, change.label)
 
     async def _has_imports(self) -> bool:
-        return ((await Cluster(self._client).status()).format or 0) >= Since.IMPORTS
+        return ((await self._client.admin.cluster.status()).format or 0) >= Since.IMPORTS
 
     async def _write_bucket(self, change: Change) -> None:
         """Write the settings together or, if one is rejected, separately."""
@@ -295,43 +285,43 @@ class _Writer:
         settings = {name: getattr(change.new, name) for name in names}
         with suppress(*_REJECTIONS):
             if settings:
-                await Buckets(self._client).set(path, **settings)
+                await self._client.buckets.set(path, **settings)
             return
         for name, value in settings.items():
             try:
-                await Buckets(self._client).set(path, **{name: value})
+                await self._client.buckets.set(path, **{name: value})
             except _REJECTIONS as error:
                 self._report(change, error, f"{name} of {path}")
 
     async def _write_lock(self, lock: LockRecord) -> None:
         try:
-            await Retention(self._client).enable(lock.path, lock.mode, days=lock.days, years=lock.years)
+            await self._client.admin.retention.enable(lock.path, lock.mode, days=lock.days, years=lock.years)
         except errors.NotFound:
             await self._client.mkdir(lock.path, parents=True, exist_ok=True)
-            await Retention(self._client).enable(lock.path, lock.mode, days=lock.days, years=lock.years)
+            await self._client.admin.retention.enable(lock.path, lock.mode, days=lock.days, years=lock.years)
 
     async def _remove(self, change: Change) -> None:
         client, key = self._client, change.key
         with suppress(errors.NotFound, errors.NotADirectory):
             match change.section:
                 case "cors_origins":
-                    await Cluster(client).set_cors([])
+                    await client.admin.cluster.set_cors([])
                 case "history_policies":
-                    await HistoryPolicies(client).set(key, None)
+                    await client.admin.history_policies.set(key, None)
                 case "rules":
-                    await LifecycleRules(client).set(key, [])
+                    await client.admin.lifecycle.set(key, [])
                 case "quotas":
-                    await Quotas(client).set(key)
+                    await client.admin.quotas.set(key)
                 case "bindings":
-                    await Bindings(client).delete(key)
+                    await client.admin.bindings.delete(key)
                 case "access_policies":
-                    await Policies(client).delete(key)
+                    await client.admin.policies.delete(key)
                 case "tokens" if self._revoke_shares:
                     await revoke_token_and_its_shares(client, key)
                 case "tokens":
-                    await Tokens(client).revoke(key)
+                    await client.admin.tokens.revoke(key)
                 case "links" | "public_shares":
-                    await Shares(client).delete(change.old.share_name)
+                    await client.shares.delete(change.old.share_name)
                 case _:
                     raise ValueError(f"records of the section {change.section} cannot be removed")
 

@@ -13,16 +13,6 @@ import msgspec
 
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
-from raftfs.client.api.admin.bindings import Bindings
-from raftfs.client.api.admin.cluster import Cluster
-from raftfs.client.api.admin.lifecycle import LifecycleRules
-from raftfs.client.api.admin.object_lock import Retention
-from raftfs.client.api.admin.quotas import Quotas
-from raftfs.client.api.admin.tokens import Tokens
-from raftfs.client.api.admin.users import Policies
-from raftfs.client.api.auth import Auth
-from raftfs.client.api.buckets import Buckets, HistoryPolicies
-from raftfs.client.api.shares import Shares
 from raftfs.client.http.request import Request
 from raftfs.client.legacy import revoke_token_and_its_shares
 from raftfs.client.synchronization.methods import Snapshots
@@ -62,11 +52,11 @@ class OrdinaryRouteReader:
     async def read(
         self, sections: Collection[Section], omissions: Omissions, unrequested_reason: str | None
     ) -> Configuration:
-        self._format = (await Cluster(self._client).status()).format or 0
+        self._format = (await self._client.admin.cluster.status()).format or 0
         self._omissions = omissions
         readers: dict[Section, Callable[[], Awaitable[object]]] = {
             "settings": self._read_settings,
-            "cors_origins": Cluster(self._client).cors,
+            "cors_origins": self._client.admin.cluster.cors,
             "buckets": self._read_buckets,
             "locks": self._read_locks,
             "history_policies": self._read_history_policies,
@@ -102,11 +92,13 @@ class OrdinaryRouteReader:
         return None
 
     async def _read_settings(self) -> dict[str, int]:
-        return (await Cluster(self._client).settings()).model_dump(exclude=set(models.SITE_SETTINGS), exclude_none=True)
+        return (await self._client.admin.cluster.settings()).model_dump(
+            exclude=set(models.SITE_SETTINGS), exclude_none=True
+        )
 
     async def _read_buckets(self) -> list[models.BucketRecord]:
         records = []
-        async for entry in self._client.iterdir(paths.ROOT):
+        async for entry in self._client.list(paths.ROOT):
             if entry.type != "directory":
                 continue
             try:
@@ -118,22 +110,22 @@ class OrdinaryRouteReader:
         return records
 
     async def _read_locks(self) -> list[models.LockRecord]:
-        return [models.LockRecord(**one.model_dump()) for one in await Retention(self._client).show_all()]
+        return [models.LockRecord(**one.model_dump()) for one in await self._client.admin.retention.show_all()]
 
     async def _read_history_policies(self) -> list[models.HistoryPolicyRecord]:
         return [
             models.HistoryPolicyRecord(path=one.path, ended_ms=one.ended_ms, **one.policy.model_dump())
-            for one in await HistoryPolicies(self._client).list()
+            for one in await self._client.admin.history_policies.list()
             if one.policy is not None
         ]
 
     async def _read_rules(self) -> list[models.RulesRecord]:
-        found = await LifecycleRules(self._client).list()
+        found = await self._client.admin.lifecycle.list()
         return [models.RulesRecord(path=one.path, rules=one.rules, paused=one.paused) for one in found]
 
     async def _read_bindings(self) -> list[models.BindingRecord]:
         records = []
-        for binding in await Bindings(self._client).list():
+        for binding in await self._client.admin.bindings.list():
             fields = binding.model_dump(include=set(models.BindingRecord.model_fields))
             if binding.claim:  # a record has only one form
                 del fields["conditions"]
@@ -152,12 +144,12 @@ class OrdinaryRouteReader:
                     records.append(await self._token_record(token))
         self._s3_secrets = {one.sha256: one.s3_secret for one in records if one.s3_secret is not None}
         if self._format >= Since.USERS:
-            for token in await Tokens(self._client).list():
+            for token in await self._client.admin.tokens.list():
                 if token.policies is not None or token.parent is not None:
                     self._omissions.add("user or service account", NEEDS_FORMAT_6, token.name)
         if self._format >= Since.SIGN_IN:
             with suppress(*legacy.NO_PERSONAL_KEYS):
-                for token in await Tokens(self._client).list_person():
+                for token in await self._client.admin.tokens.list_person():
                     if token.kind == "personal_key":
                         self._omissions.add("personal key", NEEDS_FORMAT_6, token.name)
         return records
@@ -165,7 +157,9 @@ class OrdinaryRouteReader:
     async def _token_record(self, token: TokenEntry) -> models.TokenRecord:
         s3_secret = None
         if token.s3:
-            s3_secret = redact(self._s3_secrets.get(token.sha256) or await Tokens(self._client).s3_secret(token.name))
+            s3_secret = redact(
+                self._s3_secrets.get(token.sha256) or await self._client.admin.tokens.s3_secret(token.name)
+            )
         creator = None
         if token.created_by is not None:
             provider, _, subject = token.created_by.partition(":")
@@ -183,10 +177,10 @@ class OrdinaryRouteReader:
         )
 
     async def _list_all_shares(self) -> list[ShareEntry]:
-        grants = (await Auth(self._client).whoami()).grants
+        grants = (await self._client.auth.whoami()).grants
         if not permissions.allows(grants, "publish", paths.ROOT):
             raise Forbidden("listing all shares requires the permission admin:/ or writer:/")
-        return await Shares(self._client).list()
+        return await self._client.shares.list()
 
     async def _count_links(self) -> list[models.LinkRecord] | None:
         links = [share for share in await self._list_all_shares() if share.type == "link"]
@@ -201,7 +195,7 @@ class OrdinaryRouteReader:
         policies = {share.path: share for share in shares if share.policy}
         documents = {}
         for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
-            if (document := await Buckets(self._client).show_policy(name)) is not None:
+            if (document := await self._client.buckets.show_policy(name)) is not None:
                 documents[f"/{name}"] = document
         records = []
         for share in shares:
@@ -233,7 +227,7 @@ class OrdinaryRouteReader:
 
     async def _read_quotas(self) -> list[models.QuotaRecord]:
         names = set(models.QuotaRecord.model_fields)
-        return [models.QuotaRecord(**one.model_dump(include=names)) for one in await Quotas(self._client).list()]
+        return [models.QuotaRecord(**one.model_dump(include=names)) for one in await self._client.admin.quotas.list()]
 
 
 def is_part_of_policy(path: str, listing: bool) -> bool:
@@ -250,13 +244,15 @@ async def write_by_ordinary_route(client: AsyncClient, change: Change) -> None:
     """Write the new record of a change. Raises UpgradeUnfinished if that would lose one of its restrictions."""
     match record := change.new:
         case models.HistoryPolicyRecord(ended_ms=None):
-            await HistoryPolicies(client).set(record.path, HistoryPolicy(age_s=record.age_s, versions=record.versions))
+            await client.admin.history_policies.set(
+                record.path, HistoryPolicy(age_s=record.age_s, versions=record.versions)
+            )
         case models.RulesRecord():
-            await LifecycleRules(client).set(record.path, without_pause(record).rules)
+            await client.admin.lifecycle.set(record.path, without_pause(record).rules)
         case models.QuotaRecord():
-            await Quotas(client).set(record.path, files_max=record.files_max, bytes_max=record.bytes_max)
+            await client.admin.quotas.set(record.path, files_max=record.files_max, bytes_max=record.bytes_max)
         case models.BindingRecord():
-            await Bindings(client).create(
+            await client.admin.bindings.create(
                 record.name,
                 record.provider,
                 record.claim,
@@ -265,7 +261,7 @@ async def write_by_ordinary_route(client: AsyncClient, change: Change) -> None:
                 conditions=record.conditions,
             )
         case models.AccessPolicyRecord():
-            await Policies(client).set(record.name, record.document)
+            await client.admin.policies.set(record.name, record.document)
         case models.TokenRecord(personal_key=None, parent=None, policies=None, disabled=False):
             await _write_token(client, record, is_replacement=change.old is not None)
         case models.PublicShareRecord(version=None, suspended=False):
@@ -285,7 +281,7 @@ async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_rep
     if is_replacement:
         with suppress(NotFound):
             await revoke_token_and_its_shares(client, token.name)
-    await Tokens(client)._register_credential(
+    await client.admin.tokens._register_credential(
         token.name,
         _format(token.grants),
         _remaining_s(token.expires_ms),
@@ -299,9 +295,9 @@ async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_rep
 
 async def _write_public_share(client: AsyncClient, share: models.PublicShareRecord) -> None:
     if share.policy is not None and share.expires_ms is None:
-        await Buckets(client).set_policy(share.path[1:], share.policy)
+        await client.buckets.set_policy(share.path[1:], share.policy)
     elif share.policy is None and not is_part_of_policy(share.path, share.listing):
-        await Shares(client).create(
+        await client.shares.create(
             share.path, public=True, listing=share.listing, expires_s=_remaining_s(share.expires_ms)
         )
     else:

@@ -9,8 +9,6 @@ from typing import Any, Final, NamedTuple, Self
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.auth import Auth
-from raftfs.client.api.history import History
 from raftfs.client.api.transfer import BatchLimit, for_each
 from raftfs.client.http.body import SeekableBody
 from raftfs.common import paths
@@ -153,7 +151,7 @@ class VersionWriter:
     - ``locks``: if False, ignore the records' locks.
     - ``on_failure``: receives what the cluster rejects or the source cannot read. Without it, the error is raised.
     - ``on_done``: called with each path and its records once they are processed, for progress reports.
-    - ``commit``: commits a transaction in place of ``client.commit``, one at a time. A replicator adds its marker.
+    - ``commit``: commits a transaction in place of ``client._commit``, one at a time. A replicator adds its marker.
     - ``concurrency``: the number of batches in progress, and of reads of the source for each.
     """
 
@@ -178,7 +176,7 @@ class VersionWriter:
         self._options = PlanOptions(current, deletes_others, locks, revision=0, now_ms=0)
         self._on_failure = on_failure
         self._on_done = on_done
-        self._commit = commit or client.commit
+        self._commit = commit or client._commit
         self._commit_lock: AbstractAsyncContextManager[object] = nullcontext() if commit is None else asyncio.Lock()
         self._is_replicator = commit is not None
         self._concurrency = concurrency
@@ -394,7 +392,7 @@ class VersionWriter:
             change.content = None
 
     async def _may_write(self) -> bool:
-        grants = (await Auth(self._client).whoami()).grants
+        grants = (await self._client.auth.whoami()).grants
         return any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
 
     def _build_transaction(self, changes: Sequence[_Change]) -> Transaction:
@@ -428,7 +426,7 @@ class VersionWriter:
         revisions = [one.revision for one in versions if one.record.version_id is None]
         if_match = next((one.revision for one in versions if one.record.is_current), None)
         try:
-            await History(self._client).delete(
+            await self._client.history.delete(
                 key.path, revisions, version_ids=ids, if_match=if_match, as_replicator=self._is_replicator
             )
         except _VERSION_ERRORS as error:

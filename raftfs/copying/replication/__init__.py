@@ -44,5 +44,3 @@ __all__ = [
     "restore_withheld",
     "switch_over",
 ]
-
-Rate, change_sites, go_back = ScheduledRateLimit, switch_over, fail_back  # the names in release 0.1.2

@@ -180,7 +180,7 @@ class Standby:
             progress=progress,
             directories=directories,
         )
-        newest = (await self.client.commit(txn)).revision
+        newest = (await self.client._commit(txn)).revision
         self.status = before.model_copy(
             update={
                 "marker": marker,

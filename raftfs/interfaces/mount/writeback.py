@@ -353,7 +353,7 @@ class Writeback:
                 _add_create_operations(transaction, item)
             self._add_explicit_mtimes(transaction, batch)
             oldest_lease = min(leases, key=lambda lease: lease.token, default=None)
-            committed = await self._store.commit(transaction, lease=oldest_lease)
+            committed = await self._store._commit(transaction, lease=oldest_lease)
         except TRANSIENT_ERRORS:
             raise
         except RaftfsError as error:

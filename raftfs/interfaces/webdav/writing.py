@@ -120,7 +120,7 @@ async def _write_file(
                 lease=claim,
             )
             return written.revision
-        return (await call.store.commit(changes, lease=claim)).results[-1].revision
+        return (await call.store._commit(changes, lease=claim)).results[-1].revision
     except NotFound, NotADirectory:
         raise _missing_parent_error(call.path) from None
 
@@ -162,7 +162,7 @@ async def _make_directory(call: DavRequest) -> Response:
     changes = _start_transaction(call)
     changes.mkdir(call.path)
     try:
-        await call.store.commit(changes, lease=locks.authorize_write(call.path, name=True))
+        await call.store._commit(changes, lease=locks.authorize_write(call.path, name=True))
     except NotFound, NotADirectory:
         raise _missing_parent_error(call.path) from None
     except AlreadyExists as error:
@@ -184,7 +184,7 @@ async def delete(call: DavRequest) -> Response:
     changes = _start_transaction(call)
     if changes.conditions:
         changes.remove(call.path, recursive=entry.type == "directory", if_match=seen)
-        await call.store.commit(changes, lease=claim)
+        await call.store._commit(changes, lease=claim)
     else:
         await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
     await call.locker.try_release(locks.locks_at_or_below(call.path))
@@ -230,7 +230,7 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
         seen = source.revision if call.has_version_precondition else None
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)
     try:
-        await call.store.commit(changes, lease=claim)
+        await call.store._commit(changes, lease=claim)
     except NotFound, NotADirectory:
         raise _missing_parent_error(target) from None
     except AlreadyExists as error:
@@ -260,7 +260,7 @@ async def handle_proppatch(call: DavRequest) -> Response:
         changes = _start_transaction(call)
         try:
             changes.set_metadata(call.path, changed, if_match=seen)
-            await call.store.commit(changes, lease=claim)
+            await call.store._commit(changes, lease=claim)
         except InvalidRequest, TooLarge:  # too much metadata for one file
             failed = {change.name: 507 for change in updates if change.value is not None}
     names = dict.fromkeys(change.name for change in updates)

@@ -312,9 +312,9 @@ async def test_repeated_commit_stores_the_whole_stream(fs: AsyncClient, folder: 
     tx = Transaction()
     tx.write(f"{folder}/a", stream_of(DATA))
     with pytest.raises(errors.NotFound):
-        await fs.commit(tx)
+        await fs._commit(tx)
     await fs.mkdir(folder)
-    await fs.commit(tx)
+    await fs._commit(tx)
     assert await fs.read(f"{folder}/a") == DATA
 
 
@@ -344,12 +344,12 @@ async def test_commit_after_an_interrupted_read_stores_nothing(fs: AsyncClient, 
     tx = Transaction()
     tx.write(folder, stream)
     with pytest.raises(errors.DeadlineExceeded) as raised:
-        await fs.commit(tx, timeout=0.05)
+        await fs._commit(tx, timeout=0.05)
     assert raised.value.outcome == "not_applied"
     stream.feed_data(b" and the rest")
     stream.feed_eof()
     with pytest.raises(ValueError, match="incomplete"):
-        await fs.commit(tx)
+        await fs._commit(tx)
     assert not await fs.exists(folder)
 
 

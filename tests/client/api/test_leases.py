@@ -68,7 +68,7 @@ async def test_writes_and_block_exit_raise_after_the_lease_is_lost(fs: AsyncClie
                 fs.copy(folder, "/x", lease=lease),
                 fs.set_metadata(folder, {}, lease=lease),
                 fs.rmdir(folder, lease=lease),
-                fs.commit(tx, lease=lease),
+                fs._commit(tx, lease=lease),
                 open_and_close(fs.open("/x", "wb", lease=lease)),
             ):
                 with pytest.raises(LeaseLost, match="is no longer held"):

@@ -60,8 +60,8 @@ async def test_loop_yields_the_items_of_all_pages(
 
 
 async def test_loop_over_an_export_yields_all_entries(fs: AsyncClient, top: str) -> None:
-    whole = await fs.export_page(top)
-    assert [entry async for entry in await fs.export_page(top, limit=2)] == whole.entries
+    whole = await fs._export_page(top)
+    assert [entry async for entry in await fs._export_page(top, limit=2)] == whole.entries
 
 
 def test_page_remains_a_model(blocking: Client, top: str) -> None:

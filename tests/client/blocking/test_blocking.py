@@ -24,18 +24,7 @@ def public_members(cls: type) -> dict[str, typing.Any]:
 
 
 def test_both_clients_have_the_same_calls() -> None:
-    # Only on AsyncClient: the building blocks of Client.open, Client.transaction, backups, fsspec and sync.
-    async_only = {
-        "open_reader",
-        "open_writer",
-        "commit",
-        "export_page",
-        "export_pages",
-        "let_go",
-        "send_files",
-        "fetch_files",
-    }
-    assert set(public_members(AsyncClient)) - async_only == set(public_members(Client))
+    assert set(public_members(AsyncClient)) == set(public_members(Client))
     for name, call in public_members(Client).items():
         asynchronous = getattr(AsyncClient, name)
         original = inspect.signature(asynchronous, eval_str=True).parameters
@@ -51,7 +40,7 @@ def test_both_clients_have_the_same_calls() -> None:
         paths = {original[each].annotation for each in ("path", "source", "target", "remote") if each in original}
         assert paths <= {StorePath, StorePath | None}, f"{name} takes a PurePosixPath, too"
         assert call.__doc__, name
-        if name not in ("close", "from_options"):
+        if name != "close":
             assert call.__doc__ == asynchronous.__doc__, name
 
 
@@ -92,8 +81,6 @@ def test_listing_can_be_abandoned_early(blocking: Client, folder: str) -> None:
 def test_listing_a_missing_directory_raises_before_iteration(blocking: Client, folder: str) -> None:
     with pytest.raises(errors.NotFound):
         blocking.list(folder)
-    with pytest.raises(errors.NotFound):
-        blocking.iterdir(folder)
     blocking.mkdir(folder)
     assert next(blocking.list(folder), None) is None
 
@@ -114,7 +101,6 @@ def test_listing_switches_threads_once_per_page(server_url: str, folder: str) ->
         names = [str(number) for number in range(6)]
         for call, pages in (
             (lambda: fs.list(folder, page_size=2), 3),
-            (lambda: fs.iterdir(folder), 1),
             (lambda: fs.glob(f"{folder}/*"), 1),
         ):
             fs.changes = 0

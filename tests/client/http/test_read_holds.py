@@ -112,7 +112,7 @@ async def test_only_readers_that_last_send_requests_and_they_share_them(scene: S
         ("/d", lambda fs: fs.list("/d", recursive=True, page_size=1)),
         ("/", lambda fs: fs.list("/", recursive=True, page_size=1)),
         ("/d", lambda fs: fs.walk("/d")),
-        ("/d", lambda fs: fs.export_pages("/d", limit=1)),
+        ("/d", lambda fs: fs._export_pages("/d", limit=1)),
     ],
     ids=["list", "root", "walk", "export"],
 )

@@ -35,7 +35,7 @@ async def test_backups_accept_strings_as_paths(tmp_path: Path) -> None:
     recipient = create_identity_file(tmp_path / "key")
     with raftfs.LocalCluster(1, auth=True) as cluster, cluster.client() as fs:
         fs.write("/a", b"a")
-        async with raftfs.AsyncClient.from_options(fs.options) as client:
+        async with raftfs.AsyncClient._from_options(fs.options) as client:
             report = f"{tmp_path}/report"
             await backup.create(client, f"{tmp_path}/backups", recipients=[recipient], defer_report=report)
             await backup.send_report(client, report)

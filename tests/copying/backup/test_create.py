@@ -225,8 +225,8 @@ async def test_running_backup_locks_its_directory_against_other_operations(tmp_p
 
 async def test_export_pages_with_different_revisions_are_rejected(tmp_path: Path, client: AsyncClient) -> None:
     class MixedRevisionClient(AsyncClient):
-        async def export_pages(self, *arguments: object, **options: object) -> AsyncGenerator[TreePage]:
-            async with aclosing(super().export_pages(*arguments, **options)) as pages:  # type: ignore[arg-type]
+        async def _export_pages(self, *arguments: object, **options: object) -> AsyncGenerator[TreePage]:
+            async with aclosing(super()._export_pages(*arguments, **options)) as pages:  # type: ignore[arg-type]
                 async for page in pages:
                     yield page
                     yield msgspec.structs.replace(page, revision=page.revision + 1)

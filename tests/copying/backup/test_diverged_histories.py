@@ -75,9 +75,9 @@ async def test_backup_fails_if_the_store_is_replaced_while_it_runs(
     class RedirectedClient(AsyncClient):
         """Switches to the other cluster when the export starts, as if a load balancer had been reconfigured."""
 
-        async def export_pages(self, *args: Any, **options: Any) -> AsyncGenerator[TreePage]:
+        async def _export_pages(self, *args: Any, **options: Any) -> AsyncGenerator[TreePage]:
             self._transport = other._transport
-            async with aclosing(super().export_pages(*args, **options)) as pages:
+            async with aclosing(super()._export_pages(*args, **options)) as pages:
                 async for page in pages:
                     yield page
 

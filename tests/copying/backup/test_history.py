@@ -4,6 +4,7 @@ import itertools
 import random
 import time
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -236,13 +237,13 @@ async def test_file_without_room_for_its_etag_is_restored(
 async def test_bucket_created_as_the_backup_starts_does_not_break_the_restore(
     tmp_path: Path, client: AsyncClient, other: AsyncClient
 ) -> None:
-    class RacingClient(AsyncClient):
-        async def snapshot_create(self, name: str, **options: Any) -> Any:
-            pinned = await super().snapshot_create(name, **options)
-            await client.buckets.create("late", versioning="Enabled")
-            return pinned
+    async def pin_then_create_bucket(name: str, **options: Any) -> Any:
+        pinned = await client.snapshots.create(name, **options)
+        await client.buckets.create("late", versioning="Enabled")
+        return pinned
 
-    async with RacingClient(client.options.endpoints) as raced:
+    async with AsyncClient(client.options.endpoints) as raced:
+        raced.snapshots.create = pin_then_create_bucket
         await backup.create(raced, tmp_path / "b")
     (note,) = (await restore(other, tmp_path / "b")).notes
     assert note == "not restored: 1 directory (/late): it was created after the backup had started"
@@ -270,26 +271,28 @@ async def test_cluster_with_data_format_5_gets_a_backup_that_its_release_can_rea
         assert (await new.stat("/worm/file")).object_lock == (await old.stat("/worm/file")).object_lock
 
 
-def _counted(write: Any) -> Any:
-    async def call(client: FailingClient, *arguments: Any, **options: Any) -> Any:
-        client.writes_left -= 1
-        if client.writes_left < 0:
-            raise errors.Unavailable("gone")
-        return await write(client, *arguments, **options)
-
-    return call
-
-
 class FailingClient(AsyncClient):
     """Loses its connection after ``writes_left`` writes."""
 
     writes_left = 0
-    commit = _counted(AsyncClient.commit)
-    forget = _counted(AsyncClient.forget)
-    set_bucket = _counted(AsyncClient.set_bucket)
-    set_object_lock_config = _counted(AsyncClient.set_object_lock_config)
-    snapshot_create = _counted(AsyncClient.snapshot_create)
-    snapshot_delete = _counted(AsyncClient.snapshot_delete)
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        for owner, name in (
+            (self, "_commit"),
+            (self.history, "delete"),
+            (self.buckets, "set"),
+            (self.admin.retention, "enable"),
+            (self.snapshots, "create"),
+            (self.snapshots, "delete"),
+        ):
+            setattr(owner, name, partial(self._count, getattr(owner, name)))
+
+    async def _count(self, write: Any, /, *arguments: Any, **options: Any) -> Any:
+        self.writes_left -= 1
+        if self.writes_left < 0:
+            raise errors.Unavailable("gone")
+        return await write(*arguments, **options)
 
 
 @pytest.mark.parametrize(

@@ -76,11 +76,11 @@ async def test_interrupted_restore_can_be_resumed(saved: Path, client: AsyncClie
     class FailingClient(AsyncClient):
         commits = 0
 
-        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+        async def _commit(self, asked: Transaction, **options: Any) -> TransactionResult:
             self.commits += 1
             if self.commits > 2:
                 raise errors.Unavailable("gone")
-            return await super().commit(asked, **options)
+            return await super()._commit(asked, **options)
 
     async with FailingClient(other.options.endpoints) as failing:
         with open_backup(saved) as source, pytest.raises(errors.Unavailable):
@@ -124,10 +124,10 @@ async def test_a_corrupt_file_does_not_stop_the_others(
 
 async def test_restore_does_not_overwrite_a_concurrent_write(saved: Path, other: AsyncClient) -> None:
     class RacingClient(AsyncClient):
-        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+        async def _commit(self, asked: Transaction, **options: Any) -> TransactionResult:
             if not await other.exists("/large"):
                 await other.write("/large", b"theirs")
-            return await super().commit(asked, **options)
+            return await super()._commit(asked, **options)
 
     async with RacingClient(other.options.endpoints) as raced:
         with open_backup(saved) as source, pytest.raises(errors.Conflict, match="/large"):
@@ -138,9 +138,9 @@ async def test_restore_does_not_overwrite_a_concurrent_write(saved: Path, other:
 @pytest.mark.parametrize("existed", [False, True])
 async def test_batch_does_not_overwrite_a_concurrent_write(saved: Path, other: AsyncClient, existed: bool) -> None:
     class RacingClient(AsyncClient):
-        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+        async def _commit(self, asked: Transaction, **options: Any) -> TransactionResult:
             await other.write("/docs/a.txt", b"theirs", parents=True)
-            return await super().commit(asked, **options)
+            return await super()._commit(asked, **options)
 
     if existed:
         await other.write("/docs/a.txt", b"old", parents=True)

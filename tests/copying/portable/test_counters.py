@@ -1,6 +1,6 @@
 """A cluster that takes the place of another never repeats its revisions or fencing tokens, not even unknown ones.
 
-``tests/server/offline/test_recovery.py`` covers ``raftfs recover``.
+``tests/server/offline/test_recovery.py`` covers ``raftfs cluster recover``.
 """
 
 from typing import NamedTuple

@@ -273,7 +273,7 @@ async def test_locks_are_strengthened_but_never_weakened(clusters: Clusters) -> 
             tx = Transaction()
             version_operations.add_step(tx, KEY, step, stored.record, b"evil", locks=False)
             with pytest.raises((errors.ObjectLocked, errors.AlreadyExists)):
-                await client.commit(tx)
+                await client._commit(tx)
 
     failures = list[WriteFailure]()
     newer = version(3, is_current=True)
@@ -425,7 +425,7 @@ async def test_only_an_administrator_imports_and_a_reader_exports_only_its_paths
         plain.operations = tx.operations
         plain.bodies = tx.bodies
         with pytest.raises(errors.Forbidden):
-            await owner.commit(plain)
+            await owner._commit(plain)
     await assert_history(root, records)
 
 

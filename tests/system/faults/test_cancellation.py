@@ -15,17 +15,18 @@ import shutil
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 import pytest
 
 import raftfs
+from docs.references.clients import namespaces
 from raftfs import AsyncClient, Slice, Transaction, UnfinishedUpload, limits
 from raftfs.client.api.leases import AsyncLease
-from raftfs.client.api.namespace import CALLS
+from raftfs.client.api.namespace import coroutine_methods
 from raftfs.client.threads import CLIENT_THREADS
-from raftfs.common.lazy_imports import resolve_lazy_imports
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.thread_pool import SERVER_THREADS, ThreadPool
 from raftfs.copying import backup
@@ -183,7 +184,7 @@ async def waiting_for_the_loss_of_a_lease(trial: Trial) -> None:
 @covers("close __aenter__ __aexit__")
 async def whole_life_of_a_client(trial: Trial) -> None:
     async def use() -> None:
-        async with AsyncClient.from_options(trial.fs.options) as fs, fs.lease(trial.path, ttl_s=600):
+        async with AsyncClient._from_options(trial.fs.options) as fs, fs.lease(trial.path, ttl_s=600):
             await fs.stat("/tree")
 
     sockets = open_descriptors("socket:")
@@ -196,10 +197,9 @@ async def whole_life_of_a_client(trial: Trial) -> None:
 
 LISTINGS: Final[dict[str, Callable[[AsyncClient], AsyncIterator[Any]]]] = {
     "list": lambda fs: fs.list("/tree", page_size=2),
-    "iterdir": lambda fs: fs.iterdir("/tree"),
     "glob": lambda fs: fs.glob("/tree/*"),
     "walk": lambda fs: fs.walk("/tree"),
-    "export_pages": lambda fs: fs.export_pages("/tree", limit=3),
+    "list(export)": lambda fs: fs._export_pages("/tree", limit=3),
 }
 
 
@@ -208,7 +208,7 @@ async def collect(items: AsyncIterator[Any], found: list[Any]) -> None:
         found.append(item)  # the items must survive a cancellation
 
 
-@covers(" ".join(LISTINGS), *LISTINGS)
+@covers(" ".join(name for name in LISTINGS if "(" not in name), *LISTINGS)
 async def continued_listing(trial: Trial, name: str) -> None:
     items = LISTINGS[name](trial.fs)
     found: list[Any] = []
@@ -292,7 +292,7 @@ async def continued_reading(trial: Trial, use: str) -> None:
     assert is_complete
 
 
-@covers("open open_reader")
+@covers("open")
 async def block_of_a_reader(trial: Trial) -> None:
     async def read() -> None:
         async with trial.fs.open("/tree/large", "rb") as file:
@@ -304,7 +304,7 @@ async def block_of_a_reader(trial: Trial) -> None:
 _WRITER_METHODS: Final = "write close abort __aenter__ __aexit__"
 
 
-@covers("open open_writer " + methods_of("AsyncWriter AsyncTextWriter", _WRITER_METHODS), "wb", "a", "wb abort")
+@covers("open " + methods_of("AsyncWriter AsyncTextWriter", _WRITER_METHODS), "wb", "a", "wb abort")
 async def block_of_a_writer(trial: Trial, use: str) -> None:
     mode: Any = use.split()[0]
 
@@ -389,7 +389,7 @@ UPLOADS: Final[dict[str, Callable[[Trial], Awaitable[Any]]]] = {
     "put(file)": lambda t: t.fs.put(io.BytesIO(LARGE), t.path),
     "compose": lambda t: t.fs.compose(t.path, [Slice("/tree/large", 0, 10), LARGE[10:]]),
     "transaction": lambda t: write_in_transaction(t.fs, t.path),
-    "commit": lambda t: t.fs.commit(transaction_that_puts(t.local / "large", t.path)),
+    "transaction(built)": lambda t: t.fs._commit(transaction_that_puts(t.local / "large", t.path)),
 }
 
 
@@ -401,7 +401,7 @@ async def upload(trial: Trial, name: str) -> None:
 
 
 @covers("put", "put")
-@covers("put_tree send_files Sync.put", "put_tree", "sync", deep=True)
+@covers("put_tree Sync.put", "put_tree", "sync", deep=True)
 async def resumable_upload(trial: Trial, name: str) -> None:
     """The upload of a local file stays on purpose, and the next call must use it up."""
     trial.write_local_tree()
@@ -425,7 +425,7 @@ DOWNLOADS: Final[dict[str, Callable[[Trial], Awaitable[Any]]]] = {
 }
 
 
-@covers(" ".join(name for name in DOWNLOADS if "(" not in name) + " fetch_files", *DOWNLOADS)
+@covers(" ".join(name for name in DOWNLOADS if "(" not in name), *DOWNLOADS)
 async def download(trial: Trial, name: str) -> None:
     await trial.cancel(lambda: DOWNLOADS[name](trial))
     await trial.assert_no_late_local_changes()
@@ -434,7 +434,7 @@ async def download(trial: Trial, name: str) -> None:
 
 @covers("Sync.copy", "same cluster", "other client", deep=True)
 async def remote_sync(trial: Trial, target: str) -> None:
-    async with AsyncClient.from_options(trial.fs.options) as other:
+    async with AsyncClient._from_options(trial.fs.options) as other:
         to = other if target == "other client" else None
         await trial.cancel(lambda: trial.fs.sync.copy("/tree", trial.path, to=to, concurrency=2))
 
@@ -464,7 +464,7 @@ async def restoration(trial: Trial, source: str) -> None:
 # Operations that only send requests, one after the other, and keep no state between them
 
 _REQUESTS_ONLY: Final = """
-    copy exists export_page isdir isfile list_page mkdir remove rename revision rmdir set_metadata stat
+    copy exists isdir isfile list_page mkdir remove rename revision rmdir set_metadata stat
     Auth Bindings Buckets Cluster History HistoryPolicies LifecycleRules Policies Quotas Retention ServiceAccounts
     Shares Tokens Uploads Users
     Leases.list Leases.release Leases.renew SnapshotCatalog Trash.list
@@ -495,15 +495,11 @@ _ARGUMENTS: Final[dict[str, Any]] = {
 
 def client_operations() -> dict[str, Callable[[AsyncClient], Callable[..., Any]]]:
     """Return the name of each operation of the client, and a function that finds its method."""
-    resolve_lazy_imports()
-    found: dict[str, Any] = {
-        name: partial(lambda name, fs: getattr(fs, name), name)
-        for name in asynchronous_methods(AsyncClient)
-        if name not in CALLS
-    }
-    for one in CALLS.values():
-        found[f"{one.namespace.__name__}.{one.function.__name__}"] = partial(partial, one.start)
-    return dict(sorted(found.items()))  # the order of CALLS depends on which tests were imported first
+    found: dict[str, Any] = {name: attrgetter(name) for name in asynchronous_methods(AsyncClient)}
+    for path, namespace in namespaces().items():
+        for name, method in coroutine_methods(namespace).items():
+            found[method.__qualname__] = attrgetter(f"{path}.{name}")
+    return dict(sorted(found.items()))
 
 
 def asynchronous_methods(kind: type) -> list[str]:
@@ -513,9 +509,7 @@ def asynchronous_methods(kind: type) -> list[str]:
         if name.startswith("_") and name not in ("__aenter__", "__aexit__", "__anext__"):
             continue
         result = str(inspect.signature(method).return_annotation)
-        if inspect.iscoroutinefunction(method) or (
-            name != "from_options" and ("Async" in result or "Opening" in result)
-        ):
+        if inspect.iscoroutinefunction(method) or "Async" in result or "Opening" in result:
             found.append(name)
     return found
 

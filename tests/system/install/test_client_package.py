@@ -163,7 +163,7 @@ def test_server_features_name_the_full_package(programs: Path, tmp_path: Path) -
     assert ADVICE in fail(programs / "raftfs", "node", "run", "-c", tmp_path / "node.toml")
     assert ADVICE in fail(programs / "raftfs", "cluster", "fsck", "--data-dir", tmp_path)
     assert ADVICE in fail(programs / "raftfs", "s3", "run")
-    for statement in ("from raftfs import Node", "import raftfs.testing", "import raftfs.service.node"):
+    for statement in ("from raftfs import Node", "import raftfs.testing", "import raftfs.server.node"):
         assert ADVICE in fail(programs / "python", "-I", "-c", statement)
     (tmp_path / "test_fixture.py").write_text("def test_fixture(raftfs_client): pass")
     assert ADVICE in fail(programs / "pytest", "-p", "raftfs.pytest_plugin", tmp_path / "test_fixture.py")

@@ -21,7 +21,7 @@ class Bindings[C](Namespace[C]):
 
     _upgrade_advice = SIGN_IN_UPGRADE_ADVICE
 
-    @call(was="binding_set")
+    @call
     async def create(
         self,
         name: str,
@@ -58,17 +58,17 @@ class Bindings[C](Namespace[C]):
         )
         return await self._write("PUT", named_target("bindings", name), body, Binding, timeout)
 
-    @call(was="binding_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[Binding]:
         """Return the bindings, sorted by name. Raises Forbidden without ``admin:/``."""
         return (await self._get("/v1/bindings", BindingList, timeout)).bindings
 
-    @call(was="binding_delete")
+    @call
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a binding, and revoke the sessions and personal keys that depend on it. Raises NotFound, Forbidden."""
         await self._delete(named_target("bindings", name), timeout)
 
-    @call(was="rejected_sign_ins")
+    @call
     async def rejections(self, *, timeout: float | None = None) -> RejectedSignInList:
         """Return the latest rejected sign-ins of all nodes, with their reasons and verified claims. Raises Forbidden
         without ``admin:/``."""

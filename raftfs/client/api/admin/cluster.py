@@ -36,12 +36,12 @@ lazy from raftfs.models.monitoring import UsageReport
 class Cluster[C](Namespace[C]):
     """Membership, placement of large files, and cluster-wide settings."""
 
-    @call(was="cluster_status")
+    @call
     async def status(self, *, timeout: float | None = None) -> ClusterStatus:
         """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
         return await self._get("/v1/cluster", ClusterStatus, timeout)
 
-    @call(was="cluster_add")
+    @call
     async def add(self, member: str, peer: str, url: str, *, timeout: float | None = None) -> Member:
         """Add a member to the cluster and return it. The new node must start with an empty data directory. It is a
         learner until it has received the Raft log and its chunks, and then becomes a voter.
@@ -55,7 +55,7 @@ class Cluster[C](Namespace[C]):
         body = build_model(MemberRequest, id=member, peer=peer, url=url)
         return await self._write("POST", "/v1/cluster/members", body, Member, timeout)
 
-    @call(was="cluster_replace")
+    @call
     async def replace(
         self,
         member: str,
@@ -83,7 +83,7 @@ class Cluster[C](Namespace[C]):
         request = json_request("POST", target, body, left_s, query=encoding.flag_query_params(force=force))
         return await self._fetch(replace(request, on_retry=on_wait), Member)
 
-    @call(was="cluster_move")
+    @call
     async def move(
         self, member: str, peer: str | None = None, url: str | None = None, *, timeout: float | None = None
     ) -> Member:
@@ -97,7 +97,7 @@ class Cluster[C](Namespace[C]):
         body = build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid)
         return await self._write("POST", named_target("cluster/members", member) + "/move", body, Member, left_s)
 
-    @call(was="cluster_remove")
+    @call
     async def remove(
         self,
         member: str,
@@ -124,14 +124,14 @@ class Cluster[C](Namespace[C]):
         )
         await self._send(request)
 
-    @call(was="cluster_transfer")
+    @call
     async def transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
         """Transfer leadership to the member ``to``, by default to the one that is best suited to lead. Raises
         NotFound, Conflict if no other member can become leader, Unavailable."""
         request = json_request("POST", "/v1/cluster/leader", build_model(TransferRequest, to=to), timeout)
         await self._send(request)
 
-    @call(was="cluster_wait")
+    @call
     async def wait(
         self, away: Collection[str] = (), *, on_wait: Callable[[str], None] | None = None, timeout: float | None = None
     ) -> ClusterStatus:
@@ -165,7 +165,7 @@ class Cluster[C](Namespace[C]):
             await backoff.sleep()
         raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(reasons)}")
 
-    @call(was="cluster_wait_erased")
+    @call
     async def wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
         """Wait until all versions deleted with ``history.delete`` before this call have been erased from the data files
         of every member. With the default settings, this takes up to 20 minutes.
@@ -183,7 +183,7 @@ class Cluster[C](Namespace[C]):
             await asyncio.sleep(limits.SETTLED_POLL_S)
         raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(reasons)}")
 
-    @call(was="cluster_place")
+    @call
     async def place(
         self,
         *,
@@ -215,7 +215,7 @@ class Cluster[C](Namespace[C]):
         )
         return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout))
 
-    @call(was="cluster_placement")
+    @call
     async def placement(
         self,
         *,
@@ -248,37 +248,37 @@ class Cluster[C](Namespace[C]):
         request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
         return await self._send_placement_request(request)
 
-    @call(was="cluster_settings")
+    @call
     async def settings(self, *, timeout: float | None = None) -> Settings:
         """Return the cluster-wide settings, which control history retention."""
         return await self._get("/v1/cluster/settings", Settings, timeout)
 
-    @call(was="cluster_configure")
+    @call
     async def set_settings(self, changes: Mapping[str, int | None], *, timeout: float | None = None) -> Settings:
         """Change cluster-wide settings, such as ``{"history_age_s": 86400}``, and return all settings. The value None
         resets a setting to its default. Raises InvalidRequest."""
         return await self._write("PATCH", "/v1/cluster/settings", changes, Settings, timeout)
 
-    @call(was="cluster_cors")
+    @call
     async def cors(self, *, timeout: float | None = None) -> list[str]:
         """Return the origins whose pages may use the HTTP API, and S3 buckets without CORS rules."""
         return (await self._get("/v1/cluster/cors", CorsOrigins, timeout)).origins
 
-    @call(was="set_cluster_cors")
+    @call
     async def set_cors(self, origins: Iterable[str], *, timeout: float | None = None) -> None:
         """Allow web pages from these origins, such as ``["https://*.example.org"]`` or ``["*"]``, to use the HTTP API,
         and S3 buckets without CORS rules. An empty list turns this off. Raises Forbidden without ``admin:/``."""
         body = build_model(CorsRequest, origins=list(origins))
         await self._send(json_request("PUT", "/v1/cluster/cors", body, timeout))
 
-    @call(was="cluster_scrub")
+    @call
     async def scrub(self, *, start: bool = False, timeout: float | None = None) -> list[ScrubReport]:
         """Return each member's scrub report. A scrub is a periodic read of all stored data to detect corruption.
         ``start``: also start a new scrub on every member now."""
         request = Request("POST" if start else "GET", "/v1/cluster/scrub", timeout_s=timeout)
         return (await self._fetch(request, ScrubReports)).members
 
-    @call()
+    @call
     async def usage(self, *, timeout: float | None = None) -> list[raftfs.MemberUsage]:
         """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.4.0."""
         return (await self._get("/v1/cluster/usage", UsageReport, timeout)).members

@@ -27,14 +27,14 @@ class LifecycleRules[C](Namespace[C]):
 
     _upgrade_advice = "lifecycle rules need raftfs 0.2.0 or later: upgrade all nodes"
 
-    @call(was="lifecycle")
+    @call
     async def show(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Return the lifecycle rules that are set on a directory, and their status. Rules of the directories above it
         apply, too. Raises NotFound, NotADirectory."""
         found = await self._get_if_supported(Since.LIFECYCLE, "lifecycle rules", _url(path), Lifecycle, timeout)
         return found or Lifecycle(path=normalize(path), version=0, rules=[])
 
-    @call(was="lifecycle_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[Lifecycle]:
         """Return the rules and status of all directories that you have permission to read, sorted by path."""
         found, after = list[Lifecycle](), ""
@@ -49,7 +49,7 @@ class LifecycleRules[C](Namespace[C]):
                 return found
             after = page.next
 
-    @call(was="set_lifecycle")
+    @call
     async def set(
         self,
         path: StorePath,
@@ -67,19 +67,19 @@ class LifecycleRules[C](Namespace[C]):
         body = build_model(LifecycleRequest, rules=list(rules), if_version=if_version)
         return await self._write("PUT", _url(path), body, Lifecycle, timeout)
 
-    @call(was="pause_lifecycle")
+    @call
     async def pause(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Keep the lifecycle rules of a directory from deleting anything until ``resume``. S3 clients still
         see them as they were set. Requires the admin role for the directory. Raises NotFound if it has no rules."""
         return await self._write("PATCH", _url(path), LifecyclePatch(paused=True), Lifecycle, timeout)
 
-    @call(was="resume_lifecycle")
+    @call
     async def resume(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Let the paused lifecycle rules of a directory delete files again; a restore or an import pauses them.
         Requires the admin role for the directory. Raises NotFound if it has no rules."""
         return await self._write("PATCH", _url(path), LifecyclePatch(paused=False), Lifecycle, timeout)
 
-    @call(was="lifecycle_preview")
+    @call
     async def preview(
         self,
         path: StorePath,

@@ -28,7 +28,7 @@ class Retention[C](Namespace[C]):
 
     _upgrade_advice = "object lock requires a newer release of raftfs on all members and frontends"
 
-    @call(was="set_object_lock_config")
+    @call
     async def enable(
         self,
         path: StorePath,
@@ -49,18 +49,18 @@ class Retention[C](Namespace[C]):
         body = build_model(ObjectLockConfigRequest, mode=mode, days=days, years=years)
         return await self._write("PUT", f"/v1/object-lock{quote_path(path)}", body, ObjectLockConfig, timeout)
 
-    @call(was="object_lock_config")
+    @call
     async def show(self, path: StorePath, *, timeout: float | None = None) -> ObjectLockConfig | None:
         """Return the object lock configuration that applies to a path, which may be that of a directory above it.
         Return None if object lock is not enabled there."""
         return next(iter(await self._fetch_configs(paths.normalize(path), timeout)), None)
 
-    @call(was="object_lock_configs")
+    @call
     async def show_all(self, *, timeout: float | None = None) -> builtins.list[ObjectLockConfig]:
         """Return the directories with object lock that you have permission to read, sorted by path."""
         return await self._fetch_configs(None, timeout)
 
-    @call(was="set_retention")
+    @call
     async def set(
         self,
         path: StorePath,
@@ -91,7 +91,7 @@ class Retention[C](Namespace[C]):
         )
         await self._change_lock("/v1/retention", body, timeout)
 
-    @call(was="set_legal_hold")
+    @call
     async def hold(
         self, path: StorePath, on: bool, *, revision: FileRevision | None = None, timeout: float | None = None
     ) -> None:
@@ -103,7 +103,7 @@ class Retention[C](Namespace[C]):
         body = build_model(LegalHoldRequest, path=paths.normalize(path), revision=revision, legal_hold=on)
         await self._change_lock("/v1/legal-hold", body, timeout)
 
-    @call(was="locked_versions")
+    @call
     async def list(
         self,
         path: StorePath = "/",

@@ -13,13 +13,13 @@ from raftfs.models.validation import build_model
 class Quotas[C](Namespace[C]):
     """The usage of directories, and limits on it."""
 
-    @call(was="quota")
+    @call
     async def show(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:
         """Return the number of files and bytes below a directory, and its quota limits (None means unlimited). The time
         this takes does not depend on the size of the directory. Raises NotFound, NotADirectory."""
         return await self._get(f"/v1/quotas{quote_path(path)}", Quota, timeout)
 
-    @call(was="quota_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[Quota]:
         """Return all directory quotas that you have permission to read, sorted by path. ``timeout`` applies to each
         page of results."""
@@ -31,7 +31,7 @@ class Quotas[C](Namespace[C]):
                 return quotas
             after = page.next
 
-    @call(was="set_quota")
+    @call
     async def set(
         self,
         path: StorePath,

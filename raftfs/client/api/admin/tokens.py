@@ -30,7 +30,7 @@ SIGN_IN_UPGRADE_ADVICE = "single sign-on requires a newer release of raftfs on a
 class Tokens[C](Namespace[C]):
     """Access tokens, S3 keys, client certificates, and the credentials of people."""
 
-    @call(was="token_create")
+    @call
     async def create(
         self,
         name: str,
@@ -88,7 +88,7 @@ class Tokens[C](Namespace[C]):
             raise
         return str(token)
 
-    @call()
+    @call
     async def rotate(self, name: str, secret: str, *, timeout: float | None = None) -> None:
         """Give the S3 key ``name`` a new secret of 8 to 128 printable ASCII characters, in one step. The old secret and
         its temporary keys stop working. The key keeps its permissions, expiry and service accounts, so revoke a stolen
@@ -116,12 +116,12 @@ class Tokens[C](Namespace[C]):
                 outcome="not_applied",
             ) from None
 
-    @call(was="token_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[TokenEntry]:
         """Return the access tokens and certificates that you have permission to revoke, sorted by name."""
         return (await self._get("/v1/tokens", TokenList, timeout)).tokens
 
-    @call(was="token_revoke")
+    @call
     async def revoke(
         self, name: str, *, shares: bool = False, descendants: bool = False, timeout: float | None = None
     ) -> None:
@@ -139,7 +139,7 @@ class Tokens[C](Namespace[C]):
         query = flag_query_params(shares=shares, descendants=descendants)
         await self._delete(named_target("tokens", name), timeout, query)
 
-    @call(was="token_s3_secret")
+    @call
     async def s3_secret(self, name: str, *, disabled: bool = False, timeout: float | None = None) -> str:
         """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures.
         ``disabled``: also find a key that is disabled or has expired. Raises NotFound, Forbidden."""
@@ -148,7 +148,7 @@ class Tokens[C](Namespace[C]):
         request = Request("GET", target, query=query, headers={CHECKS_ACTIONS: "true"}, timeout_s=timeout)
         return (await self._fetch(request, S3Secret)).secret
 
-    @call(was="certificate_allow")
+    @call
     async def allow_certificate(
         self,
         name: str,
@@ -165,7 +165,7 @@ class Tokens[C](Namespace[C]):
             name, grants, expires_s, requests_per_s, timeout, certificate=True, issuer=issuer or None
         )
 
-    @call(was="person_tokens")
+    @call
     async def list_person(
         self, person: str | None = None, *, timeout: float | None = None
     ) -> builtins.list[TokenEntry]:
@@ -176,7 +176,7 @@ class Tokens[C](Namespace[C]):
         )
         return [] if found is None else found.tokens
 
-    @call(was="person_revoke")
+    @call
     async def revoke_person(
         self,
         person: str,

@@ -32,7 +32,7 @@ class UnfinishedUpload(NamedTuple):
 class Uploads[C](Namespace[C]):
     """The unfinished uploads of all clients, including S3 multipart uploads."""
 
-    @call()
+    @call
     async def list(self, path: StorePath = "/", *, timeout: float | None = None) -> builtins.list[UnfinishedUpload]:
         """Return the unfinished uploads to ``path`` or below it, largest first. ``timeout`` applies to each page."""
         groups: dict[str, list[UploadEntry]] = {}
@@ -48,7 +48,7 @@ class Uploads[C](Namespace[C]):
         found = [_combine(name, entries) for name, entries in groups.items()]
         return sorted(found, key=lambda upload: (-upload.bytes, upload.path))
 
-    @call()
+    @call
     async def abort(self, uploads: Sequence[UnfinishedUpload]) -> None:
         """Abort uploads that ``list`` has returned, so that they cannot be resumed. No file is changed."""
         delete = partial(delete_upload, self._client._transport)

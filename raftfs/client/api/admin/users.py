@@ -29,7 +29,7 @@ class Users[C](Namespace[C]):
 
     _upgrade_advice = _UPGRADE_ADVICE
 
-    @call(was="user_set")
+    @call
     async def set(
         self,
         name: str,
@@ -52,27 +52,27 @@ class Users[C](Namespace[C]):
         body = build_model(UserRequest, secret=secret, enabled=enabled, policies=names)
         return await self._write("PUT", named_target("users", name), body, User, timeout)
 
-    @call(was="user")
+    @call
     async def show(self, name: str, *, timeout: float | None = None) -> User:
         """Return a user. Raises NotFound, Forbidden."""
         return await self._get(named_target("users", name), User, timeout)
 
-    @call(was="user_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[User]:
         """Return the users, sorted by name. Raises Forbidden without ``admin:/``."""
         return (await self._get("/v1/users", UserList, timeout)).users
 
-    @call(was="user_delete")
+    @call
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a user, and revoke its service accounts and sessions. Raises NotFound, Forbidden."""
         await self._delete(named_target("users", name), timeout)
 
-    @call(was="policy_attach")
+    @call
     async def attach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> builtins.list[str]:
         """Attach access policies to a user, and return those that it did not have yet. Raises NotFound, Forbidden."""
         return await self._change_attachments(user, build_model(AttachmentRequest, attach=_names(policies)), timeout)
 
-    @call(was="policy_detach")
+    @call
     async def detach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> builtins.list[str]:
         """Detach access policies from a user, and return those that it had. Raises NotFound, Forbidden."""
         return await self._change_attachments(user, build_model(AttachmentRequest, detach=_names(policies)), timeout)
@@ -90,24 +90,24 @@ class Policies[C](Namespace[C]):
 
     _upgrade_advice = _UPGRADE_ADVICE
 
-    @call(was="policy_set")
+    @call
     async def set(self, name: str, document: str, *, timeout: float | None = None) -> AccessPolicy:
         """Create or replace an access policy from the JSON text of an IAM policy. The permissions of its users change
         immediately. Raises InvalidRequest if grants cannot represent it exactly, and Forbidden without ``admin:/``."""
         body = build_model(AccessPolicyRequest, document=document)
         return await self._write("PUT", named_target("access-policies", name), body, AccessPolicy, timeout)
 
-    @call(was="policy")
+    @call
     async def show(self, name: str, *, timeout: float | None = None) -> AccessPolicy:
         """Return an access policy. Raises NotFound, Forbidden."""
         return await self._get(named_target("access-policies", name), AccessPolicy, timeout)
 
-    @call(was="policy_list")
+    @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[AccessPolicy]:
         """Return the access policies, including the built-in ones, sorted by name. Raises Forbidden."""
         return (await self._get("/v1/access-policies", AccessPolicyList, timeout)).policies
 
-    @call(was="policy_delete")
+    @call
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete an access policy. Raises Conflict while it is attached to a user, NotFound, Forbidden."""
         await self._delete(named_target("access-policies", name), timeout)
@@ -118,7 +118,7 @@ class ServiceAccounts[C](Namespace[C]):
 
     _upgrade_advice = _UPGRADE_ADVICE
 
-    @call(was="service_account_create")
+    @call
     async def create(
         self,
         name: str,
@@ -152,18 +152,18 @@ class ServiceAccounts[C](Namespace[C]):
         )
         return await self._write("POST", "/v1/service-accounts", body, ServiceAccount, timeout)
 
-    @call(was="service_account")
+    @call
     async def show(self, name: str, *, timeout: float | None = None) -> ServiceAccount:
         """Return a service account. Without ``admin:/``, only this client's own are found. Raises NotFound."""
         return await self._get(named_target("service-accounts", name), ServiceAccount, timeout)
 
-    @call(was="service_account_list")
+    @call
     async def list(self, parent: str | None = None, *, timeout: float | None = None) -> builtins.list[ServiceAccount]:
         """Return the service accounts of ``parent`` or of everyone, sorted by name. Without ``admin:/``, only this
         client's own are returned."""
         return (await self._get("/v1/service-accounts", ServiceAccountList, timeout, parent=parent)).service_accounts
 
-    @call(was="service_account_update")
+    @call
     async def set(
         self,
         name: str,
@@ -182,7 +182,7 @@ class ServiceAccounts[C](Namespace[C]):
         )
         return await self._write("PATCH", named_target("service-accounts", name), body, ServiceAccount, timeout)
 
-    @call(was="service_account_delete")
+    @call
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Revoke a service account, as its parent or with ``admin:/``. Raises NotFound, Forbidden."""
         await self._delete(named_target("service-accounts", name), timeout)

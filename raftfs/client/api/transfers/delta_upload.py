@@ -133,7 +133,7 @@ async def _fetch_chunk_list(
     chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:
-        page = await client.export_page(path, cursor=cursor, limit=1, timeout=timeout)
+        page = await client._export_page(path, cursor=cursor, limit=1, timeout=timeout)
         (entry,) = page.entries
         chunks += entry.chunks
         cursor = page.next

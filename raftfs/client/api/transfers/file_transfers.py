@@ -23,7 +23,6 @@ from raftfs.client.local import durability, modes
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread, to_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
 lazy from raftfs.client.async_files import is_async_target
@@ -117,7 +116,6 @@ class FileTransferMixin(StoreCalls):
         tally.add(name, 0, 1)
         return download.stop
 
-    @earlier_name
     async def _send_files(
         self,
         files: list[LocalFile],
@@ -212,7 +210,7 @@ class FileTransferMixin(StoreCalls):
                 metadata |= get_metadata(status)
                 content_type = encoding.guess_content_type(name)
                 tx.write(name, data, content_type=content_type, metadata=metadata, parents=True, **options)
-            return (await self.commit(tx)).results
+            return (await self._commit(tx)).results
 
         try:
             try:
@@ -229,7 +227,6 @@ class FileTransferMixin(StoreCalls):
             tally.add(name, len(data), 1)
         return dict(zip(contents, results, strict=True))
 
-    @earlier_name
     async def _fetch_files(
         self,
         top: str,
@@ -270,7 +267,7 @@ class FileTransferMixin(StoreCalls):
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:
             limit = transfer.export_page_size_for(small)
-            exported = self.export_pages(
+            exported = self._export_pages(
                 top, revision=revision, data_since=0, limit=limit, consistency=consistency, skip_pruned=True
             )
             step = limits.CLIENT_BUNDLE_FILES_MAX
@@ -284,7 +281,3 @@ class FileTransferMixin(StoreCalls):
                         await transfer.for_each(groups, save, concurrency)
         await transfer.for_each([path for path in sizes if path in remaining], fetch, concurrency)
         await run_in_thread(durability.flush_names, map(place, sizes))
-
-    if MYPY:
-        send_files = _send_files
-        fetch_files = _fetch_files

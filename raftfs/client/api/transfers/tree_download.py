@@ -165,7 +165,7 @@ async def download_tree(
     files = {path: size for path, size in sizes.items() if path not in links}
     with progress_reporter(progress, top) as report:
         tally = Tally(report, sum(files.values()), len(files))
-        await client.fetch_files(
+        await client._fetch_files(
             top,
             files,
             target.path_for_stored,

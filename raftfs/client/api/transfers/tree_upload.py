@@ -1,6 +1,5 @@
 """Uploads of trees: what ``put_tree`` and the syncs send besides regular files."""
 
-import logging
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from itertools import groupby
@@ -16,14 +15,13 @@ from raftfs.client.api.transfer import LocalFile, OnError, ScannedLocalTree
 from raftfs.client.api.transfers.links import upload_link
 from raftfs.client.http.encoding import Ack
 from raftfs.client.local.stored_links import is_stored_link
+from raftfs.client.log import LOG
 from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden
 lazy from raftfs.client.local.filters import ExcludeRules
 lazy from raftfs.client.local.names import ancestor_paths
-
-_log = logging.getLogger(__name__)
 
 
 async def scan_for_upload(
@@ -51,7 +49,7 @@ def warn_about_followed_links(links: Collection[str], sent: Iterable[str]) -> No
     written = {one for path in sent for one in (path, *ancestor_paths(path))}
     if copied := sorted(written.intersection(links)):
         shown = ", ".join(map(repr, copied[:3])) + ", ..." * (len(copied) > 3)
-        _log.warning("raftfs: followed %s, and stored copies instead: %s", plural(len(copied), "symbolic link"), shown)
+        LOG.warning("raftfs: followed %s, and stored copies instead: %s", plural(len(copied), "symbolic link"), shown)
 
 
 async def create_directories(
@@ -65,7 +63,7 @@ async def create_directories(
             transaction.mkdir(path, parents=True)
             transaction.set_metadata(path, directories[path])
             with suppress(AlreadyExists, Forbidden):  # the latter: a bucket that the client may fill, but not create
-                await client.commit(transaction, lease=lease)
+                await client._commit(transaction, lease=lease)
                 return
         await client.mkdir(path, parents=True, exist_ok=True, lease=lease)  # fails if it is a file
 

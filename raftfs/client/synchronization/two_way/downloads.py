@@ -68,7 +68,7 @@ class _Downloads:
 
     async def _fetch(self) -> None:
         context = self._context
-        await context.client.fetch_files(
+        await context.client._fetch_files(
             context.top,
             self._sizes,
             lambda path: self._staged[self._name_of[path]],

@@ -80,7 +80,7 @@ class RemoteSide(Side):
     async def _try_commit(self, transaction: Transaction) -> list[OperationResult]:
         """Return no results if the store rejects the transaction."""
         try:
-            return (await self._client.commit(transaction)).results
+            return (await self._client._commit(transaction)).results
         except RaftfsError as error:
             if not transfer.is_batch_rejection(error):
                 raise

@@ -127,7 +127,7 @@ class SyncRecordValidator:
     async def _entry_at_revision(self, name: str, revision: StoreRevision) -> TreeEntry | None:
         """Return the entry of a path at a revision, or None. A very long chunk list is cut off after its first page."""
         with suppress(NotFound, NotADirectory):
-            async with aclosing(self._client.export_pages(paths.join(self._top, name), revision=revision)) as pages:
+            async with aclosing(self._client._export_pages(paths.join(self._top, name), revision=revision)) as pages:
                 async for page in pages:
                     return next(iter(page.entries), None)
         return None

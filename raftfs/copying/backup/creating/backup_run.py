@@ -16,7 +16,6 @@ import msgspec
 import raftfs
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
-from raftfs.client.api.history import History
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import run_in_thread
@@ -116,7 +115,7 @@ class BackupRun:
             cursor = await read_latest_cursor(self._client)
         self.can_serve_as_base = cursor is not None
         async with pinned_revision(self._client) as self._revision:
-            mark = await History(self._client).bookmark()
+            mark = await self._client.history.bookmark()
             self._parent = await find_base_backup(self._client, earlier)
             name, head = await self._build_header(cluster_id, mark, cursor, earlier, self._parent)
             writer = ManifestWriter(self._file, head)
@@ -179,7 +178,7 @@ class BackupRun:
     async def _check_not_diverged(self, mark: Bookmark) -> None:
         """Raise Diverged if the store was rolled back or replaced since ``mark``: the backup would mix two trees."""
         try:
-            await History(self._client).bookmark(mark)
+            await self._client.history.bookmark(mark)
         except Diverged:
             raise Diverged(
                 "the store was rolled back or replaced during the backup, so no backup was added: run it again"

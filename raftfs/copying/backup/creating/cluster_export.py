@@ -50,7 +50,9 @@ class ClusterExport(NamedTuple):
 
     async def subtree(self, top: str) -> AsyncGenerator[list[TreeEntry]]:
         """Yield the entries at and below ``top``, which must exist."""
-        async with aclosing(self.client.export_pages(top, revision=self.revision, data_since=self.data_since)) as pages:
+        async with aclosing(
+            self.client._export_pages(top, revision=self.revision, data_since=self.data_since)
+        ) as pages:
             async for page in pages:
                 yield self._checked_entries(page)
 

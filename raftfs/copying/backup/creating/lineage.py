@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs.client import AsyncClient
-from raftfs.client.api.history import History
 from raftfs.copying.backup.archive.manifest import HeaderLine, ManifestReader
 from raftfs.copying.backup.archive.store import BackupDirectory
 from raftfs.errors import CorruptData, Diverged
@@ -36,6 +35,6 @@ async def find_base_backup(client: AsyncClient, candidates: list[EarlierBackup])
     for earlier in candidates:
         revision, timeline = earlier.header.bookmark or (earlier.header.revision, None)
         with suppress(Diverged):
-            await History(client).bookmark(Bookmark(revision=revision, timeline=timeline))
+            await client.history.bookmark(Bookmark(revision=revision, timeline=timeline))
             return earlier
     return None

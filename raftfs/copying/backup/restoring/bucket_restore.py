@@ -232,7 +232,7 @@ class BucketRestore:
         # Old versions go beneath the current files. They must also be above those of a deleted bucket with this name,
         # or a history policy would count these as the newer ones.
         tx.revision_floor = StoreRevision(await self._client.revision() + self._longest_history)
-        await self._client.commit(tx)
+        await self._client._commit(tx)
         # With its creation time, the bucket owns the versions that it left at this name if it was renamed.
         line = await run_in_thread(self._first_entry)
         assert isinstance(line, DirectoryLine), "``inspect_cluster`` has checked it"

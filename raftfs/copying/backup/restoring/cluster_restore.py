@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.admin.object_lock import Retention
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.synchronization.methods import Snapshots
@@ -112,7 +111,7 @@ class ClusterRestore:
         has_other_times = False
         conflicts = Mismatches()
         cluster = await current_tree(self._client)
-        locked = {one.path for one in await Retention(self._client).show_all()}
+        locked = {one.path for one in await self._client.admin.retention.show_all()}
         async with aclosing(self._iter_pairs(cluster)) as pairs:
             async for pair in pairs:
                 item, entry = pair.in_backup, pair.in_cluster

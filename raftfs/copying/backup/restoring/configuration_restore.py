@@ -6,7 +6,6 @@ from collections.abc import Collection, Sequence
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.admin.lifecycle import LifecycleRules
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.copying.backup.archive.contents import BackupContents
@@ -37,7 +36,7 @@ def describe_revived_access(changes: Sequence[Change]) -> list[str]:
 
 
 async def describe_paused_rules(client: AsyncClient, top: str) -> list[str]:
-    paused = [one.path for one in await LifecycleRules(client).list() if one.paused and paths.is_inside(one.path, top)]
+    paused = [one.path for one in await client.admin.lifecycle.list() if one.paused and paths.is_inside(one.path, top)]
     if not paused:
         return []
     command = "raftfs lifecycle resume" if top == paths.ROOT else f"raftfs lifecycle resume {shlex.quote(top)}"

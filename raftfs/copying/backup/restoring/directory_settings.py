@@ -9,9 +9,6 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.admin.lifecycle import LifecycleRules
-from raftfs.client.api.admin.object_lock import Retention
-from raftfs.client.api.buckets import HistoryPolicies
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.common import buckets, paths
@@ -61,7 +58,7 @@ class BucketSettingsRestorer:
             tx.set_metadata(path, settings)
             if with_authors:
                 tx._attribute_to(bucket.line.author)
-            await self._client.commit(tx)
+            await self._client._commit(tx)
             if not with_authors:  # a transaction ignores the settings if the directory exists already
                 await self._client.set_metadata(path, settings)
 
@@ -151,8 +148,8 @@ class SettingsRestorer:
         policy = HistoryPolicy(age_s=record.age_s, versions=record.versions)
         try:
             if path in self._new_directories:
-                await HistoryPolicies(self._client).set(path, policy)
-            elif (await HistoryPolicies(self._client).show(path)).policy != policy:
+                await self._client.admin.history_policies.set(path, policy)
+            elif (await self._client.admin.history_policies.show(path)).policy != policy:
                 self._omissions.add("history policy", _KEPT, path)
         except (Forbidden, InvalidRequest, NotFound, UpgradeUnfinished) as error:
             self._omissions.add("history policy", error.detail, path)
@@ -164,12 +161,12 @@ class SettingsRestorer:
             return
         disabled = [rule.model_copy(update={"enabled": False}) for rule in record.rules]
         try:
-            present = (await LifecycleRules(self._client).show(path)).rules
+            present = (await self._client.admin.lifecycle.show(path)).rules
             if present not in ([], disabled):
                 if present != record.rules:
                     self._omissions.add("lifecycle configuration", _KEPT, path)
                 return
-            await LifecycleRules(self._client).set(path, disabled)
+            await self._client.admin.lifecycle.set(path, disabled)
         except (Forbidden, InvalidRequest, NotFound, TooLarge, UpgradeUnfinished) as error:
             self._omissions.add("lifecycle configuration", error.detail, path)
             return
@@ -182,12 +179,12 @@ class SettingsRestorer:
     async def _enable_object_lock(self, path: str, default: LockRecord) -> None:
         if not await self._client.exists(path):  # it is not in the snapshot that was restored
             return
-        present = await Retention(self._client).show(path)
+        present = await self._client.admin.retention.show(path)
         if not self._object_lock:
             if present is None:
                 self._omissions.add("object lock configuration", self._without_lock, path)
         elif present is None or (present.path == path and present.mode is None and default.mode is not None):
-            await Retention(self._client).enable(path, default.mode, days=default.days, years=default.years)
+            await self._client.admin.retention.enable(path, default.mode, days=default.days, years=default.years)
 
     async def _lock_file(self, file: tuple[str, VersionLine]) -> None:
         """Lock a file if it matches the backup, which one that was skipped does not."""
@@ -208,7 +205,7 @@ class SettingsRestorer:
 
     async def _note_active_rules(self) -> None:
         with suppress(Forbidden, UpgradeUnfinished):
-            for lifecycle in await LifecycleRules(self._client).list():
+            for lifecycle in await self._client.admin.lifecycle.list():
                 path = lifecycle.path
                 targets = (root.target for root in self._roots)
                 overlaps = any(paths.is_inside(path, one) or paths.is_inside(one, path) for one in targets)

@@ -14,7 +14,6 @@ from typing import Final, Literal, TypeAlias
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
-from raftfs.client.api.admin.object_lock import Retention
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
@@ -109,7 +108,7 @@ class FileRestore:
         """Restore and verify the files, and return the revision at which they were verified. ``preview`` is called for
         each entry, and then ``prepare`` before the first write."""
         with suppress(*legacy.OLD_FRONTEND):
-            self._locked_directories = {one.path: one.mode for one in await Retention(self._client).show_all()}
+            self._locked_directories = {one.path: one.mode for one in await self._client.admin.retention.show_all()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
@@ -211,7 +210,7 @@ class FileRestore:
         async with aclosing(self._iter_pairs("/", "/", RemoteTree(self._client, revision))) as pairs:
             missing = (one async for one in pairs if isinstance(one.in_backup, DirectoryLine) and not one.in_cluster)
             async for batch in _iter_batches(missing, self._batch_limit):
-                await self._client.commit(self._build_transaction(batch))
+                await self._client._commit(self._build_transaction(batch))
 
     async def _restore_subtree(
         self, top: str, target: str, revision: StoreRevision, tally: Tally, concurrency: int
@@ -283,7 +282,7 @@ class FileRestore:
             return False
         started_s = time.monotonic()
         try:
-            await self._client.commit(tx)
+            await self._client._commit(tx)
         except RaftfsError as error:
             if not is_batch_rejection(error):
                 raise
@@ -323,7 +322,7 @@ class FileRestore:
     async def _restore_with_author(self, pair: BackupClusterPair, item: EntryLine) -> None:
         """Write one entry in a transaction, because no other request can carry an author."""
         try:
-            await self._client.commit(await run_in_thread(self._build_transaction, [(pair, item)]))
+            await self._client._commit(await run_in_thread(self._build_transaction, [(pair, item)]))
         except (AlreadyExists, PreconditionFailed) as error:
             raise _changed_during_restore(pair.path, error) from None
 
@@ -367,10 +366,10 @@ class FileRestore:
                     times = {key: value for key, value in item.metadata.items() if key in TIMES}
                     tx.set_metadata(pair.path, times)
                 if len(tx.operations) >= _BATCH_ENTRIES_MAX:
-                    await self._client.commit(tx)
+                    await self._client._commit(tx)
                     tx = Transaction()
         if tx.operations:
-            await self._client.commit(tx)
+            await self._client._commit(tx)
 
     # Verification
 

@@ -150,7 +150,7 @@ class TreeReplay:
         for path in directories:
             tx.rmdir(path)
         try:
-            await self._client.commit(tx)
+            await self._client._commit(tx)
         except NotADirectory, NotFound:  # an interrupted restore has not created it, or has already removed it
             for path in directories:
                 with suppress(NotADirectory, NotFound):

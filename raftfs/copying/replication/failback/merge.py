@@ -136,7 +136,7 @@ class FailbackMerge:
     async def _commit(self, txn: Transaction, author: Author | TreeAuthor | None) -> TransactionResult:
         if self._keeps_authors:
             txn._attribute_to(author)
-        return await self._promoted.commit(txn)
+        return await self._promoted._commit(txn)
 
     async def _remove(self, operation: RemoveOperation) -> None:
         txn = Transaction()

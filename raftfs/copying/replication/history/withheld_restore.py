@@ -14,7 +14,6 @@ from pydantic import BaseModel, Field, ValidationError
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.buckets import HistoryPolicies
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import Request
@@ -203,7 +202,7 @@ class _Restore:
         if predecessors := [one for one in self._predecessors[bucket] if (one.until or 0) >= oldest.position]:
             is_lost = any(buckets.VERSIONING_KEY in one.metadata for one in predecessors)
         else:  # withheld versions can outlast the history of their bucket
-            policies = await HistoryPolicies(self._client).list()
+            policies = await self._client.admin.history_policies.list()
             has_policy = any(paths.is_inside(oldest.path, one.path) for one in policies)
             is_lost = oldest.modified_ms < current.created_ms and not has_policy
         if is_lost:
@@ -305,7 +304,7 @@ class _Restore:
             public=current.public,
             names_changed_ms=current.names_changed_ms,
         )
-        await self._client.commit(txn)
+        await self._client._commit(txn)
 
     def _finish(self, history: KeyHistory) -> None:
         released = self._journal.released[history.path]
@@ -341,7 +340,7 @@ class _Restore:
         match repair:
             case Unlink(current):
                 txn._add_operation(ImportRemovalOperation, path=path, if_match=current.revision)
-                await client.commit(txn)
+                await client._commit(txn)
             case Drop(entries):
                 for start in range(0, len(entries), _ENTRIES_PER_REQUEST):
                     part = entries[start : start + _ENTRIES_PER_REQUEST]
@@ -350,12 +349,12 @@ class _Restore:
                 for version, position in positions:
                     txn = Transaction()
                     txn._add_operation(AmendVersionOperation, path=path, revision=version.revision, position=position)
-                    await client.commit(txn)
+                    await client._commit(txn)
             case Reinstate():
                 # Only the deletion of the newest entry makes a version current with its own ID and times.
                 position = await client.revision()
                 txn._add_operation(ImportMarkerOperation, path=path, position=position, created_ms=TEMPORARY_MARKER_MS)
-                marker = (await client.commit(txn)).results[-1]
+                marker = (await client._commit(txn)).results[-1]
                 await client.history.delete(path, marker.revision)
 
 

@@ -245,7 +245,7 @@ class _Copy:
                 transaction = Transaction()
                 transaction.mkdir(path)
                 transaction.set_metadata(path, metadata)
-                await self._client.commit(transaction)
+                await self._client._commit(transaction)
 
     async def _is_applied_to(self, current: Entry) -> bool:
         """Return True if the stored file has the changes, from an earlier run or a save whose response was lost."""

@@ -121,7 +121,7 @@ class CachedVersion:
     async def _list_chunks(self) -> None:
         path = self._version.entry.path
         try:
-            page = await self._store.export_page(path, revision=self._version.revision, limit=1)
+            page = await self._store._export_page(path, revision=self._version.revision, limit=1)
             while page.entries:
                 entry = page.entries[0]
                 if (entry.path, entry.revision, entry.offset) != (
@@ -135,7 +135,7 @@ class CachedVersion:
                     self._listed_bytes += length
                 if not entry.more or len(self._chunks) >= limits.MOUNT_CACHE_LISTED_CHUNKS_MAX:
                     return
-                page = await self._store.export_page(path, cursor=page.next, limit=1)
+                page = await self._store._export_page(path, cursor=page.next, limit=1)
         except RaftfsError as error:
             log.debug("%s is read without the disk cache, because its chunks cannot be listed: %s", path, error)
 

@@ -72,7 +72,7 @@ class HardLinkHandler:
             mtime, ctime = time_text(replies.file_times(source).mtime_ns), time_text(time.time_ns())
             transaction.set_metadata(path, {**new_mark(), MTIME: mtime, CTIME: ctime})
             try:
-                return await self._store.commit(transaction, lease=self._locks.lease_for_paths(path))
+                return await self._store._commit(transaction, lease=self._locks.lease_for_paths(path))
             except (PreconditionFailed, NotFound, NotADirectory) as error:
                 has_changed = not await self._view.refresh(source) or self._tree.path(source) != origin
                 if not (has_changed or isinstance(error, PreconditionFailed)):
@@ -101,7 +101,7 @@ class HardLinkHandler:
         transaction.require(path, revision=copy.revision)
         transaction.rename(origin, path, replace=True, if_match=node.entry.revision)
         try:
-            result = await self._store.commit(transaction, lease=self._locks.lease_for_paths(origin, path))
+            result = await self._store._commit(transaction, lease=self._locks.lease_for_paths(origin, path))
         except PreconditionFailed, NotFound, NotADirectory:
             return False
         self._view.note_local_namespace_change(result.revision, result.revision, old_parent, parent)

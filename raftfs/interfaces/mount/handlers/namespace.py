@@ -206,7 +206,7 @@ class NamespaceHandlers:
             transaction = Transaction()
             transaction.mkdir(path)
             transaction.set_metadata(path, new_metadata)
-            return await self._store.commit(transaction)
+            return await self._store._commit(transaction)
 
         result = await self._run_retrying_if_parent_moved(parent, name, create_directory)
         time_ms = None
@@ -286,7 +286,7 @@ class NamespaceHandlers:
             checked.conditions, checked.operations = list(transaction.conditions), transaction.operations
             if revision is not None:
                 checked.require(path, revision=revision)
-            return await self._store.commit(checked, lease=lease)
+            return await self._store._commit(checked, lease=lease)
 
         return await self._change_unless_parent_moved(node, path, commit)
 

@@ -44,7 +44,7 @@ class AccessKeyCache:
         self._refresh_s = refresh_s
         self._idle_s = idle_s
         self._next_eviction_s = 0.0
-        self.gateway_store = GatewayClient.from_options(options)
+        self.gateway_store = GatewayClient._from_options(options)
         self.anonymous_store = self.gateway_store.acting_as(Credentials(is_public=True))  # for unsigned reads
         self.probe = self.gateway_store.acting_as(Credentials(options.token, is_public=True, is_probe=True))
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)

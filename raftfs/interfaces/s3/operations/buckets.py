@@ -166,7 +166,7 @@ async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock
     changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
-    await call.store.commit(changes)
+    await call.store._commit(changes)
 
 
 def _validate_object_ownership(text: str) -> ObjectOwnership | None:
@@ -191,7 +191,7 @@ async def delete_bucket(call: S3Call) -> Response:
                 "The bucket you tried to delete is not empty. You must delete all versions in the bucket.",
                 BucketName=call.bucket,
             )
-        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
+        await call.store._commit(Transaction(TransactionRequest(operations=[remove])))
     except errors.ObjectLocked as error:
         raise S3Error("BucketNotEmpty", errors.without_operation_index(error.detail), BucketName=call.bucket) from None
     except errors.DirectoryNotEmpty:

@@ -212,7 +212,7 @@ async def replicate(admin: AsyncClient, txn: Transaction, author: Author, time_m
     txn._attribute_to(author)
     marker = Marker(source="a", paths=["/"], revision=0, time_ms=time_ms, is_promoted=True)
     txn.marker = MarkerChange(if_match=(await read_status(admin)).version, marker=marker, **dates)
-    await admin.commit(txn)
+    await admin._commit(txn)
 
 
 async def test_replicated_changes_are_skipped_if_they_arrived_late(site: Site) -> None:
@@ -323,7 +323,7 @@ async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> No
     jump.mkdir("/later")
     marker = Marker(source="a", paths=["/later"], revision=2 * limits.EVENTS_MIN, is_promoted=True)
     jump.marker = MarkerChange(if_match=0, marker=marker)
-    await admin.commit(jump)
+    await admin._commit(jump)
     for call in admin.history.changes, admin.history.undo:
         with pytest.raises(errors.Pruned, match=r"reaches back only to revision \d+ \(20"):
             await call("thief", since=since)

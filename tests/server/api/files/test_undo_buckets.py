@@ -71,7 +71,7 @@ async def test_a_deleted_bucket_returns_with_its_configuration_and_policy(site: 
     txn = Transaction()  # with two operations, the deletion is not reversed as a whole
     txn.remove("/docs/plan")
     txn.remove("/docs", recursive=True)
-    await thief.commit(txn)
+    await thief._commit(txn)
     assert results(await admin.history.undo("thief", since=since)) == {"/docs": "restored"}
     bucket = await admin.buckets.show("docs")
     assert (bucket.versioning, bucket.tags, bucket.history_policy) == (

@@ -37,4 +37,4 @@ async def _commit_directory(call: S3Call, settings: BucketChanges, *, wants_lock
         changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
-    await call.store.commit(changes)
+    await call.store._commit(changes)

@@ -96,7 +96,7 @@ async def _delete_current(call: S3Call, item: DeleteItem) -> _DeletionResult:
     path = object_path(call.bucket, item.key)
     remove = RemoveOperation(path=path, type="directory" if item.key.endswith("/") else None, recursive=True)
     with translate_write_errors(item.key), suppress(errors.NotFound, errors.NotADirectory):
-        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
+        await call.store._commit(Transaction(TransactionRequest(operations=[remove])))
     return _DeletionResult()
 
 
@@ -244,7 +244,7 @@ async def _remove_empty_directories(call: S3Call, directories: Iterable[str]) ->
                 continue
             changes = Transaction()
             changes._rmdir_unless_configured(path, found[0].revision)
-            await call.store.commit(changes)
+            await call.store._commit(changes)
         except RaftfsError:
             continue
         parent = paths.split(path)[0]

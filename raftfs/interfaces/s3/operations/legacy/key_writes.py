@@ -144,11 +144,11 @@ async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> Transa
     is_new = any(getattr(one, "if_absent", False) for one in changes.operations)
     with translate_write_errors(call.key), translate_if_absent_failure(is_new):
         try:
-            return await call.store.commit(changes)
+            return await call.store._commit(changes)
         except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself
             await call.require_bucket()  # the denial may be that of creating the bucket
             changes.conditions = others
-            return await call.store.commit(changes)
+            return await call.store._commit(changes)
         except errors.PreconditionFailed as error:
             if errors.failed_condition(error) == 0:  # the condition that the bucket exists
                 raise await call.not_found_error() from None

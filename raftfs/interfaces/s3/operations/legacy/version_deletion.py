@@ -95,7 +95,7 @@ async def delete_directory_key(call: S3Call, path: str, if_match: FileRevision |
         changes = Transaction()
         changes._rmdir_unless_configured(path, if_match)
         try:
-            await call.store.commit(changes)
+            await call.store._commit(changes)
             return
         except errors.DirectoryNotEmpty, errors.Conflict:
             entry = await call.for_lookups().store.stat(path)
@@ -115,10 +115,10 @@ async def _clear_or_remove_directory(call: S3Call, entry: Entry, if_match: FileR
         changes.set_metadata(entry.path, dict.fromkeys(entry.metadata), if_match=if_match)
         if entry.public:
             changes.set_public(entry.path, False)
-        await call.store.commit(changes)
+        await call.store._commit(changes)
         return
     first = await call.gateway_store.first_entry_in_key_order(entry.path)
     if first is not None and first.path == entry.path:  # otherwise it has entries, and is no key
         changes.operations.append(RemoveOperation(path=entry.path, type="directory", if_match=if_match))
         with suppress(errors.DirectoryNotEmpty):
-            await call.store.commit(changes)
+            await call.store._commit(changes)

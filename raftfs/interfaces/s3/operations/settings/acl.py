@@ -80,7 +80,7 @@ async def _set_flag(call: S3Call, *, public: bool) -> None:
         version_id = None
     operation = PublicOperation(path=call.path, public=public, version_id=version_id)
     try:  # a transaction, because an older frontend does not know the route of ``set_public``
-        await call.store.commit(Transaction(TransactionRequest(operations=[operation])))
+        await call.store._commit(Transaction(TransactionRequest(operations=[operation])))
     except errors.NotFound:
         raise await call.not_found_error("NoSuchKey" if version_id is None else "NoSuchVersion") from None
 

@@ -66,6 +66,6 @@ async def _store_block(call: S3Call, block: PublicAccessBlock | None) -> None:
     else:
         raise not_implemented_error("Before data format 6, a public access block with a setting enabled")
     try:
-        await call.store.commit(changes)
+        await call.store._commit(changes)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
