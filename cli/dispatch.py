@@ -51,7 +51,7 @@ _COMMANDS_BY_HEADING: Final = {
         "undo": "commands.files.undo.undo",
         "snapshot": "commands.files.history.snapshot_app",
         "history-policy": "commands.files.history_policies.app",
-        "lifecycle": "commands.files.rules.app",
+        "lifecycle": "commands.files.lifecycle.app",
         "retention": "commands.files.retention.app",
         "backup": "commands.admin.backup.app",
         "import": "commands.admin.migration.import_",
@@ -63,7 +63,7 @@ _COMMANDS_BY_HEADING: Final = {
         "apply": "commands.admin.apply.apply",
         "doctor": "commands.admin.doctor.doctor",
         "uploads": "commands.admin.uploads.app",
-        "replicate": "commands.admin.follow.app",
+        "replicate": "commands.admin.replicate.app",
         "token": "commands.admin.tokens.app",
         "user": "commands.admin.users.user_app",
         "policy": "commands.admin.users.policy_app",
@@ -96,23 +96,12 @@ _COMMANDS_BY_HEADING: Final = {
 
 _HIDDEN_COMMANDS: Final = {
     "alias": "commands.admin.connections.app",
-    "bench": "commands.admin.bench.bench",
-    "follow": "commands.admin.follow.follow",
-    "forget": "commands.files.history.delete_version",
-    "fsck": "commands.admin.fsck.fsck",
-    "ilm": "commands.files.rules.app",
-    "key": "commands.admin.personal_keys.app",
+    "ilm": "commands.files.lifecycle.app",
     "mb": "commands.files.buckets.create",
     "rb": "commands.files.buckets.delete",
-    "recover": "commands.admin.recover.recover",
     "remote": "commands.admin.connections.app",
-    "restore": "commands.files.restore.restore",
-    "rule": "commands.files.rules.app",
-    "undelete": "commands.files.history.undelete",
 }
-"""The spellings of earlier releases and of other tools. They work without a warning, but no help lists them."""
-
-_PATH_FORMS: Final = {"history": "commands.files.history.without_verb", "share": "commands.files.share.without_verb"}
+"""The spellings of other tools. They work without a warning, but no help lists them."""
 
 _HINTS_OF_GROUP: Final = {"mb": "bucket", "rb": "bucket"}
 """The aliases whose errors get the hints of another command."""
@@ -141,11 +130,10 @@ def _build_command(word: str, found: Any) -> Any:
         for command in found.registered_commands:
             command.cls = help_text.CliCommand
             command.callback = _with_shared_handling(command.callback)
-        group_class = verbs.PathOrVerbGroup if word in _PATH_FORMS else verbs.VerbGroup
         alone.add_typer(
             found,
             name=word,
-            cls=group_class,
+            cls=verbs.VerbGroup,
             rich_help_panel=panel,
             hidden=is_hidden,
             callback=connection.group_callback,
@@ -164,10 +152,7 @@ class _LazyCommands(Mapping[str, Any]):
 
     def __getitem__(self, word: str) -> Any:
         if word not in self._loaded:
-            command = _build_command(word, _import(_COMMAND_PATHS[word]))
-            if word in _PATH_FORMS:
-                command.path_command = _build_command(word, _import(_PATH_FORMS[word]))
-            self._loaded[word] = command
+            self._loaded[word] = _build_command(word, _import(_COMMAND_PATHS[word]))
         return self._loaded[word]
 
     def __iter__(self) -> Iterator[str]:
@@ -270,8 +255,6 @@ def _help_of_command(context: Any, words: list[str]) -> str:
     """Return the help of the command that the first words name. Its arguments, if any follow, are ignored."""
     for word in words:
         if not isinstance(context.command, help_text.CliGroup):
-            break
-        if isinstance(context.command, verbs.PathOrVerbGroup) and context.command.get_command(context, word) is None:
             break
         name, command, _ = context.command.resolve_command(context, [word])
         assert command is not None, "an unknown word raises a usage error"

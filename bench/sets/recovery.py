@@ -55,7 +55,7 @@ def _measure_recovery(directory: Path, objects: int) -> dict[str, Cost]:
         _write_two_versions(source, keys)
         costs["Backup"] = time_raftfs(["backup", "create", backups, "--endpoint", source.url], servers.pids_of(source))
         with _cluster(directory / "standby") as standby:
-            follow = ["follow", "--from", source.url, "--to", standby.url, "--once"]
+            follow = ["replicate", "run", "--from", source.url, "--to", standby.url, "--once"]
             costs["Initial copy to a standby"] = time_raftfs(follow, servers.pids_of(source) + servers.pids_of(standby))
             _verify_copy(standby, keys, versions=2)
     with _cluster(directory / "restored") as restored:

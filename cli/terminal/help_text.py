@@ -16,7 +16,6 @@ from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.help_topics import Topic
 
 ARGUMENTS_HEADING: Final = "Arguments"
-_FORMER_OPTION_NAMES: Final = ("--for", "--secret-file")  # still accepted
 _NAME_COLUMN_MAX: Final = 36  # a longer name gets its own line, so that the descriptions keep enough space
 _PLACEHOLDERS: Final = {int: "N", float: "N", str: "TEXT", Path: "PATH"}
 
@@ -166,8 +165,7 @@ def _argument_label(argument: Any) -> str:
 
 def _option_label(option: Any, declared: inspect.Parameter | None) -> str:
     """Return all names of an option, short ones first, with the placeholder for its value."""
-    shown = [name for name in option.opts if name not in _FORMER_OPTION_NAMES]
-    names = sorted(shown, key=lambda name: name.startswith("--")) + option.secondary_opts
+    names = sorted(option.opts, key=lambda name: name.startswith("--")) + option.secondary_opts
     value = "" if option.is_flag or declared is None else f" {option.metavar or _option_metavar(declared)}"
     return ", ".join(names) + value
 

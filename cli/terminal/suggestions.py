@@ -31,11 +31,13 @@ _WORDS_BY_EQUIVALENT: Final = {
     ("share delete",): "unshare",
     ("history list",): "versions",
     ("snapshot list",): "snapshots",
-    ("snapshot restore",): "rollback",
+    ("snapshot restore",): "rollback restore",
+    ("history delete",): "forget",
+    ("trash restore",): "undelete",
     ("trash empty",): "cleanup",
-    ("lifecycle set",): "expire",
+    ("lifecycle set",): "expire rule",
     ("retention hold",): "legalhold",
-    ("replicate",): "replication",
+    ("replicate",): "replication follow",
     ("bucket list",): "buckets",
     ("bucket set --public",): "anonymous",
     ("bucket set --versioning",): "versioning",
@@ -46,10 +48,14 @@ _WORDS_BY_EQUIVALENT: Final = {
     ("connection list",): "listremotes",
     ("login",): "signin",
     ("token create --s3",): "accesskey",
+    ("token create --personal",): "key",
     ("cluster", "user", "policy"): "admin",
     ("cluster status",): "ping ready",
     ("cluster status", "dev status"): "status",
     ("cluster capacity",): "df about",
+    ("cluster bench",): "bench",
+    ("cluster fsck",): "fsck",
+    ("cluster recover",): "recover",
     ("doctor",): "check health",
     ("import",): "migrate",
     ("serve",): "server",
@@ -59,7 +65,7 @@ _WORDS_BY_EQUIVALENT: Final = {
 }
 
 EQUIVALENT_COMMANDS: Final = {word: meant for meant, words in _WORDS_BY_EQUIVALENT.items() for word in words.split()}
-"""The raftfs equivalents of the commands of mc, rclone, restic, the AWS CLI or a shell."""
+"""The raftfs equivalents of likely guesses, such as the commands of mc, rclone, restic, the AWS CLI or a shell."""
 
 
 def unknown_command_message(word: str, commands: Collection[str]) -> str:

@@ -308,7 +308,7 @@ class Issuer:
             for name in _tokens(host):
                 is_variable = name == "root.token" and given["root_sha256"]
                 if not is_variable and not self._directory.read(name):
-                    self._create([name], ["token", "new", name])
+                    self._create([name], ["token", "generate", name])
                     self.unused.append(name)
 
     def replace(self, service: Service) -> None:
@@ -317,7 +317,7 @@ class Issuer:
             self._issue(service.host, service.part, _new_subject(service.name))
         else:
             self._retire([self._directory.token_digest(service.file)])
-            self._create([service.file], ["token", "new", service.file])
+            self._create([service.file], ["token", "generate", service.file])
 
     def _retire(self, digests: Sequence[str]) -> None:
         if not self._check_mode:

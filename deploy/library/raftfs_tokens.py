@@ -36,7 +36,7 @@ def main() -> None:
         rejected = sorted(module.params["grants"].keys() - accepted)
         module.exit_json(changed=False, rejected=rejected)
     for name, grants in module.params["grants"].items():
-        options = ["--file", "/dev/stdin"] if name in tokens else ["--certificate"]
+        options = ["--secret-from", "-"] if name in tokens else ["--certificate"]
         if name in known:
             options.append("--replace")
         if not module.check_mode:

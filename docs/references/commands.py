@@ -12,37 +12,8 @@ from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import help_text, help_topics
 
 ALIASES = {
-    "rule": "lifecycle",
     "ilm": "lifecycle",
-    "share PATH": "share create PATH",
-    "share --list": "share list",
-    "share --revoke SHARE": "share delete SHARE",
-    "share --revoke-acls PATH": "share revoke-acls PATH",
-    "ls --deleted": "trash list",
-    "undelete PATH": "trash restore PATH",
-    "undelete PATH --revision N": "history restore PATH --revision N",
-    "history PATH": "history list PATH",
-    "history PATH --forget N": "history delete PATH --revision N",
-    "forget PATH --revision N": "history delete PATH --revision N",
-    "restore PATH": "snapshot restore PATH",
-    "follow": "replicate run",
-    "follow --status": "replicate status",
-    "follow --promote": "replicate promote",
-    "follow --back": "replicate failback",
-    "follow --detach": "replicate stop",
-    "follow --forget NAME": "replicate forget NAME",
     "mount --status": "mount status",
-    "token new": "token generate",
-    "token create --file NEW_FILE": "token create --secret-to NEW_FILE",
-    "token create --file EXISTING_FILE": "token create --secret-from EXISTING_FILE",
-    "key create": "token create --personal",
-    "key list": "token list --personal",
-    "key revoke": "token revoke --personal",
-    "user create --secret-file FILE": "user create --secret-from FILE",
-    "share create --for TIME": "share create --expires TIME",
-    "recover": "cluster recover",
-    "fsck": "cluster fsck",
-    "bench": "cluster bench",
     "mb": "bucket create",
     "rb": "bucket delete",
     "alias": "connection",
@@ -51,7 +22,7 @@ ALIASES = {
 """The spellings that work although no help lists them, and the one to use instead of each."""
 
 _ALIASES_INTRODUCTION = (
-    "These spellings of earlier releases and other tools keep working, without a warning. Every group also accepts "
+    "These spellings, mostly those of other tools, work too. Every group also accepts "
     "`ls` for `list`, `info` for `show`, `add` for `create`, `edit` for `set`, and `rm`, `remove` or `revoke` for "
     "`delete`, unless it has a command of that name."
 )

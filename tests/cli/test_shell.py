@@ -126,10 +126,10 @@ def test_aliases_run_but_are_not_offered_and_help_takes_a_topic() -> None:
         ran.append(words)
         return exit_codes.OK
 
-    shell = Shell(record, lambda prompt: None, ["trash"], [], aliases=["undelete"])
-    assert shell.execute(["undelete", "/a"]) == shell.execute(["HELP", "mc"]) == exit_codes.OK
-    assert ran == [["undelete", "/a"], ["help", "mc"]]
-    assert "undelete" not in shell.command_names
+    shell = Shell(record, lambda prompt: None, ["trash"], [], aliases=["mb"])
+    assert shell.execute(["mb", "/a"]) == shell.execute(["HELP", "mc"]) == exit_codes.OK
+    assert ran == [["mb", "/a"], ["help", "mc"]]
+    assert "mb" not in shell.command_names
 
 
 def test_ctrl_c_aborts_a_script_but_only_one_command_on_a_terminal() -> None:

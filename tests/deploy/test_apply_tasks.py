@@ -55,9 +55,12 @@ def test_file_is_validated_and_applied_once_except_on_a_standby(tmp_path: Path) 
         assert (again.code, again.changed_hosts) == (0, {}), again.output
 
         with LocalCluster(nodes=1) as standby, standby.client() as copy:
-            assert run(["follow", "--from", cluster.url, "--to", standby.url, "--once", "--without", "tokens"]) == 0
+            assert (
+                run(["replicate", "run", "--from", cluster.url, "--to", standby.url, "--once", "--without", "tokens"])
+                == 0
+            )
             assert "raftfs_apply_file is skipped" in play(tmp_path, standby).output
             assert copy.admin.tokens.list() == []
-            assert run(["follow", "--to", standby.url, "--promote"]) == 0
+            assert run(["replicate", "promote", "--to", standby.url]) == 0
             assert play(tmp_path, standby).changed_hosts == {"n1": 1}
             assert copy.admin.tokens.s3_secret("my_app") == APP_SECRET

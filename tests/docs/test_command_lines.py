@@ -3,6 +3,7 @@ manual of the last release still mean the same. Nothing is executed."""
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
@@ -44,19 +45,10 @@ FILES_WITH_OTHER_OPTIONS = (
 )
 
 UNLISTED_OPTIONS = {
-    # These messages respond to a user who has typed the earlier spelling.
-    "cli/commands/admin/follow/earlier_spelling.py": {"--back", "--promote"},
-    "cli/commands/files/listing.py": {"--deleted"},
     # These are options of Helm and mc.
     "cli/kubernetes/jobs.py": {"--no-hooks"},
     "cli/terminal/help_topics.py": {"--remove"},
 }
-
-RENAMED_FUNCTIONS = {
-    **dict.fromkeys(("history", "share", "_history_without_verb", "_share_without_verb"), "without_verb"),
-    "new": "generate",
-}
-"""The functions of earlier releases' commands that have another name today."""
 
 
 def problems(examples: Iterable[Example], *, allow_aliases: bool = False) -> Iterator[str]:
@@ -96,10 +88,9 @@ def test_command_lines_parse_and_use_no_hidden_alias(patterns: tuple[str, ...]) 
         ('```console\n$ echo "$(raftfs stat)"\n```', "is missing"),
         ("```sh\nkubectl -n raftfs exec pod -- raftfs put --ack some a\n```", "invalid value 'some'"),
         ("```ini\nExecStart=/usr/bin/raftfs ls --lung\n```", "--lung"),
-        ("Run `raftfs undelete PATH`.", "undelete is a hidden alias"),
+        ("Run `raftfs mb NAME`.", "mb is a hidden alias"),
         ("Run `raftfs snapshot rm NAME`.", "rm is a hidden alias"),
-        ("Run `raftfs history /a`.", "history is a hidden alias"),
-        ("Run `raftfs share create /a --for 1d`.", "--for is a hidden alias"),
+        ("Run `raftfs mount --status`.", "--status is a hidden alias"),
     ],
 )
 def test_wrong_command_line_is_detected(page: str, problem: str) -> None:
@@ -143,14 +134,14 @@ def test_messages_name_only_listed_options() -> None:
 @pytest.mark.parametrize(
     "source",
     [
-        'f"{path} is corrupt: run `raftfs " "fsck`"',
-        'f"to repair it, run: raftfs fsck --data-dir {path}; then start the node"',
-        '"check the node (raftfs fsck)"',
+        'f"{path} does not exist: run `raftfs " "mb`"',
+        'f"to create it, run: raftfs mb {path}; then try again"',
+        '"create the bucket (raftfs mb)"',
     ],
 )
 def test_hidden_command_in_a_message_is_detected(source: str) -> None:
     (found,) = problems(command_examples.in_python(source))
-    assert "fsck is a hidden alias" in found
+    assert "mb is a hidden alias" in found
 
 
 def test_hidden_option_in_a_message_is_detected() -> None:
@@ -162,18 +153,19 @@ def changes_of_meaning(example: Example, meant: dict[str, Any]) -> Iterator[str]
     means = command_parser.meaning(example.words, is_complete=example.is_complete)
     if list(example.words) == meant["commands"][1:] == means.get("commands", [])[1:] and not example.is_complete:
         return  # only the name of a command, which may have become a group
-    if meant.get("function") in RENAMED_FUNCTIONS:
-        meant = meant | {"function": RENAMED_FUNCTIONS[meant["function"]]}
     for key in meant | means:
         if meant.get(key) != means.get(key):
             yield f"`raftfs {' '.join(example.words)}`: {key} was {meant.get(key)}, and is {means.get(key)}"
 
 
-@pytest.mark.deep
-@pytest.mark.parametrize("format", releases.RECENT)
-def test_command_lines_of_an_earlier_release_mean_the_same(format: int, tmp_path: Path) -> None:
-    releases.extract_release(format, tmp_path)
-    releases.extract_files(format, tmp_path, "README.md", "docs")
+@pytest.mark.cluster
+def test_command_lines_of_the_previous_release_mean_the_same(tmp_path: Path) -> None:
+    releases.extract_release(releases.PREVIOUS, tmp_path)
+    releases.extract_files(releases.PREVIOUS, tmp_path, "README.md", "docs")
+    shutil.rmtree(tmp_path / "docs/design")  # it is not for users
+    reference = tmp_path / "docs/reference/cli.md"
+    taught, _, _ = reference.read_text().partition("\n## Aliases")
+    reference.write_text(taught)
     examples = sorted({each for page in tmp_path.rglob("*.md") for each in command_examples.in_file(page)})
     run_release = partial(subprocess.check_output, env=os.environ | {"PYTHONPATH": str(tmp_path)}, text=True)
     package = run_release([sys.executable, "-P", "-c", "import raftfs_cli; print(raftfs_cli.__file__)"])

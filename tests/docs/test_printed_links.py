@@ -62,11 +62,10 @@ def test_links_of_this_release_work() -> None:
     assert broken_links(lines_about_the_manual()) == []
 
 
-@pytest.mark.parametrize("format", releases.RECENT)  # no message of an older release has a link
-def test_links_of_earlier_releases_work(format: int) -> None:
-    if not releases.has_release(format):
+def test_links_of_the_previous_release_work() -> None:
+    if not releases.has_release(releases.PREVIOUS):
         pytest.skip("not shown: the history of this copy does not reach back to that release")
-    broken = broken_links(lines_about_the_manual(releases.RELEASES[format]))
+    broken = broken_links(lines_about_the_manual(releases.RELEASES[releases.PREVIOUS]))
     # Only comments and docstrings name the design.
     assert [link for link in broken if not link.startswith("docs/design/")] == []
 

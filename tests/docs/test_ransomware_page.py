@@ -78,7 +78,7 @@ async def attack_as_admin(thief: GatewayClient) -> None:
     await thief.admin.tokens.revoke("gone")
     takeover = Transaction()
     takeover.marker = MarkerChange(if_match=0, marker=Marker(source="thief", paths=["/"], revision=1), is_hidden=True)
-    await thief.commit(takeover)
+    await thief._commit(takeover)
 
 
 @pytest.mark.deep

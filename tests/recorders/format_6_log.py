@@ -175,7 +175,7 @@ def record_phase(log: Recorder, commands: RandomFormat6Commands, focus: tuple[st
 
 
 def record_recovery(log: Recorder) -> None:
-    """Record the entry that ``raftfs recover`` appends."""
+    """Record the entry that ``raftfs cluster recover`` appends."""
     log.term += RULES[6].recovery_term_gap
     log.apply_entry(configuration=b"the surviving member")
 

@@ -27,7 +27,7 @@ RELEASES = {
 PREVIOUS = max(RELEASES)
 """The data format of the last release."""
 RECENT = [format for format in RELEASES if format >= 5]
-"""The formats of the releases whose chart and command lines the tests compare with this one's."""
+"""The formats of the releases whose chart the tests compare with this one's."""
 _NEVER_RELEASED = 2
 
 

@@ -148,7 +148,7 @@ async def _fetch_cluster_identity(client: AsyncClient) -> str | None:
 
 
 async def _revoke(client: AsyncClient, session: StoredSession) -> None:
-    async with type(client).from_options(replace(client.options, token=session.token)) as owner:
+    async with type(client)._from_options(replace(client.options, token=session.token)) as owner:
         with suppress(Unauthorized):  # it has expired
             await owner.auth.logout()
 

@@ -28,7 +28,6 @@ _SHARES_SHOWN_MAX: Final = 20
 app = typer.Typer(help="Manage access tokens, S3 access keys and permissions.")
 
 
-@app.command("new", hidden=True)
 @app.command()
 def generate(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="Token file, created readable only by you.")],
@@ -92,7 +91,6 @@ def create(
     secret_to: _SecretTo = None,
     secret_from: _SecretFrom = None,
     secret_env: _SecretVariable = None,
-    file: Annotated[Path | None, typer.Option(hidden=True)] = None,  # of earlier releases: reads or writes
     certificate: _Certificate = False,
     s3: _S3 = False,
     personal: _Personal = False,
@@ -112,32 +110,26 @@ def create(
 ) -> None:
     """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once.
     It expires no later than your own token and shares its rate limit, unless yours is an issuer."""
-    secrets = {"--secret-to": secret_to, "--secret-from": secret_from, "--file": file, "--secret-env": secret_env}
+    secrets = {"--secret-to": secret_to, "--secret-from": secret_from, "--secret-env": secret_env}
     _reject_conflicting_secrets([option for option, value in secrets.items() if value is not None], certificate, s3)
     if certificate and (s3 or replace):
         raise typer.BadParameter("cannot be combined with --s3 or --replace", param_hint="--certificate")
     if personal:
-        if secret_from or secret_env or file or certificate or replace or rate or issuer:
+        if secret_from or secret_env or certificate or replace or rate or issuer:
             raise typer.BadParameter(
                 "can be combined only with --s3, --expires and --secret-to", param_hint="--personal"
             )
         personal_keys.create(label=name, grants=grants, s3=s3, file=secret_to, expires=expires)
         return
     expires_s = parse_expiry(expires)
-    if s3:
-        given = read_s3_secret(secret_from or file, secret_env)
-    elif file is not None:
-        given, _ = _load_or_create_token(file)
-    else:
-        given = _read_token(secret_from)
+    given = read_s3_secret(secret_from, secret_env) if s3 else _read_token(secret_from)
 
     wanted = _NewCredential(name, grants or [], given, expires_s, rate, certificate, s3, replace, issuer)
     with reserving_secret_file(secret_to):
         secret, has_auth = connection.run_with_client(partial(_register, wanted))
         if secret_to is not None:
             fill_durably(secret_to, f"{secret}\n".encode())
-    saved_in = secret_to if s3 else secret_to or file
-    _print_created(wanted, secret, saved_in, has_auth=has_auth)
+    _print_created(wanted, secret, secret_to, has_auth=has_auth)
     _warn_if_auth_disabled(has_auth)
 
 

@@ -26,9 +26,7 @@ _PolicyName = Annotated[str, typer.Argument(metavar="POLICY", help="Name of the 
 _PolicyNames = Annotated[list[str], typer.Argument(metavar="POLICY...", help="Names as in `raftfs policy list`.")]
 _SecretFile = Annotated[
     Path | None,
-    typer.Option(
-        "--secret-from", "--secret-file", metavar="FILE", help="Use the secret in this file (- for standard input)."
-    ),
+    typer.Option("--secret-from", metavar="FILE", help="Use the secret in this file (- for standard input)."),
 ]
 _SecretVariable = Annotated[
     str | None, typer.Option(metavar="VARIABLE", help="Use the secret in this environment variable.")

@@ -94,29 +94,6 @@ def delete_version(
             output.say("erased from all members")
 
 
-@connection.with_client_options
-def without_verb(
-    path: _Path,
-    limit: _Limit = 100,
-    before: _Before = None,
-    at: _StartAt = None,
-    forget: Annotated[StoreRevision | None, typer.Option(hidden=True)] = None,
-    as_replicator: Annotated[bool, typer.Option("--as-replicator", hidden=True)] = False,
-    bypass_governance: Annotated[bool, typer.Option("--bypass-governance", hidden=True)] = False,
-    wait: Annotated[bool, typer.Option("--wait", hidden=True)] = False,
-) -> None:
-    """The same as `raftfs history list`. `raftfs history --help` lists the other commands."""
-    if forget is not None:
-        delete_version(
-            path=path, revision=forget, as_replicator=as_replicator, bypass_governance=bypass_governance, wait=wait
-        )
-        return
-    given = {"--wait": wait, "--as-replicator": as_replicator, "--bypass-governance": bypass_governance}
-    if option := next(filter(given.get, given), None):
-        raise typer.BadParameter("this option belongs to `raftfs history delete`", param_hint=option)
-    list_versions(path=path, limit=limit, before=before, at=at)
-
-
 def _format_versions(versions: list[Version]) -> list[str]:
     columns: dict[str, list[object]] = {
         "REVISION": [one.at for one in versions],
@@ -170,7 +147,7 @@ def undelete(
 
     A directory that was deleted file by file, as by S3 clients or `rm -r`, is restored as it was before that began.
     """
-    output.set_command_name("undelete")  # selects the hints for errors, under each of this command's names
+    output.set_command_name("undelete")  # selects the hints for errors, under both of this command's names
 
     async def restore(client: AsyncClient) -> Entry:
         chosen = await revisions.resolve_revision(client, revision, at)

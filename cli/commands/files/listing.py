@@ -14,7 +14,6 @@ from raftfs.common.disk.file_attributes import modification_ms
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
-from raftfs_cli.commands.files.deleted import print_deleted_entries
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation
 from raftfs_cli.terminal.file_names import display_name
@@ -60,20 +59,11 @@ def ls(
     null: Annotated[
         bool, typer.Option("--null", "-0", help="Print names unescaped and terminated by NUL instead of a newline.")
     ] = False,
-    deleted: Annotated[bool, typer.Option("--deleted", hidden=True)] = False,  # now `trash list`
     everything: Annotated[bool, typer.Option("--all", "-a", hidden=True)] = False,  # no effect, but many users type it
 ) -> None:
     """List directories."""
     if null and (long or output.is_json_mode()):
         raise InvalidRequest("-0 prints only names and cannot be combined with -l or --json")
-    if deleted:
-        if len(listed or []) > 1 or connection.read_option_kwargs():
-            raise InvalidRequest(
-                "--deleted takes a single directory and cannot be combined with --at, --revision, --consistency or "
-                "--max-staleness"
-            )
-        print_deleted_entries((listed or ["/"])[0], glob, human=human, null=null)
-        return
     style = _ListFormat(long, human, by_time, null)
 
     async def show(client: AsyncClient) -> None:

@@ -26,7 +26,7 @@ async def undelete_retained_entries(
         omissions.add(path, Pruned(explain(f"{path}: its state at revision {revision} was pruned from the history")))
 
     try:
-        async with aclosing(client.export_pages(source, revision=revision, limit=1, skip_pruned=True)) as pages:
+        async with aclosing(client._export_pages(source, revision=revision, limit=1, skip_pruned=True)) as pages:
             first_page = await anext(pages)
     except Pruned as error:
         error.detail = explain(error.detail)

@@ -27,8 +27,6 @@ app = typer.Typer(help="Manage share links and public paths, which give read acc
 _Expires = Annotated[
     str | None,
     typer.Option(
-        "--expires",
-        "--for",
         metavar="TIME",
         help="Expire after this time, such as 12h or 30d (at most 365d). Default: 7d.",
     ),
@@ -103,34 +101,6 @@ def revoke_acls(path: Annotated[str, store_paths.path_argument(help="A file or d
     count = connection.run_with_client(partial(_revoke_acls, path))
     output.result({"path": path, "revoked_acls": count}, f"{path}: ACLs revoked: {count:,}")
     _warn_if_still_public(path)
-
-
-@connection.with_client_options
-def without_verb(
-    path: Annotated[str | None, store_paths.path_argument(metavar="[PATH]", help="A file or directory.")] = None,
-    expires: _Expires = None,
-    password: _Password = False,
-    public: _Public = False,
-    no_listing: _NoListing = False,
-    list_: Annotated[bool, typer.Option("--list", hidden=True)] = False,
-    revoke: Annotated[str | None, typer.Option(hidden=True)] = None,
-    acls_path: Annotated[
-        str | None, typer.Option("--revoke-acls", hidden=True, callback=store_paths.strip_store_prefix)
-    ] = None,
-) -> None:
-    """The same as `raftfs share create`. `raftfs share --help` lists the other commands."""
-    if [path is not None, list_, revoke is not None, acls_path is not None].count(True) != 1:
-        raise typer.BadParameter("specify exactly one of `create PATH`, `list`, `delete SHARE` and `revoke-acls PATH`")
-    if path is not None:
-        create(path=path, expires=expires, password=password, public=public, no_listing=no_listing)
-    elif expires or password or public or no_listing:
-        raise typer.BadParameter("--expires, --password, --public and --no-listing require a path")
-    elif revoke is not None:
-        delete(share=revoke)
-    elif acls_path is not None:
-        revoke_acls(path=acls_path)
-    else:
-        list_shares()
 
 
 def _warn_if_still_public(path: str) -> None:

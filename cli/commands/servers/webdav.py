@@ -52,7 +52,7 @@ def run(
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
 
     def create_server() -> WebdavServer:
-        client = GatewayClient.from_options(cluster)
+        client = GatewayClient._from_options(cluster)
         if not local_downloads:
             client.avoid_local_member()
         return WebdavServer(config, CallerAuthenticator(cluster, client))

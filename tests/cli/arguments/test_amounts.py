@@ -109,8 +109,8 @@ def test_files_take_units(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (["bench", "--size", "1,5M"], "is not a size such as"),
-        (["bench", "--size", "1P"], "not in the range"),
+        (["cluster", "bench", "--size", "1,5M"], "is not a size such as"),
+        (["cluster", "bench", "--size", "1P"], "not in the range"),
         (["ls", "--timeout", "nan"], "is not a duration such as"),
         (["ls", "--endpoint", ""], "must not be empty"),
         (["certs", "ca", "unused", "--days", "6m"], "6mo for months"),

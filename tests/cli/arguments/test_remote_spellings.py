@@ -28,7 +28,6 @@ LINES: Final = {
     "ls listed": ["ls {}"],  # these two have a fast path without the parser
     "cat sources": ["cat {}"],
     "share delete share": ["share delete {}"],
-    "share revoke": ["share --revoke {}"],
     "backup create target": ["backup create {}", "backup create {}/full.tar"],
     "mount words": ["mount {}", "mount raftfs:/ {}", "mount status {}"],
     "mount options": ["mount raftfs:/ mnt -o cache_dir={}"],
@@ -48,7 +47,7 @@ OTHER_PARAMETERS: Final = frozenset({
     "webdav run host_name", "csi volumes namespace", "frontend run listen", "frontend run node",
     "frontend run host_name",
     # A permission's path must start with a slash, and `replicate run` takes any other word with a colon for a cluster.
-    "token create grants", "key create grants", "binding create grants", "kubernetes prepare directory",
+    "token create grants", "binding create grants", "kubernetes prepare directory",
     "replicate run words",
     # These only read a file, whose name is a part of their value.
     "connection create jwt", "connection set jwt", "login jwt", "s3 run notify_token", "kubernetes prepare token_files",
@@ -69,8 +68,6 @@ def all_commands() -> Iterator[tuple[str, Any]]:
     found = {}
     for word, command in root.commands.items():
         named = {f"{word} {verb}": one for verb, one in getattr(command, "commands", {}).items()} or {word: command}
-        if hasattr(command, "path_command"):
-            named[word] = command.path_command
         for name, one in named.items():
             found.setdefault(inspect.unwrap(one.callback), (name, one))
     yield from found.values()

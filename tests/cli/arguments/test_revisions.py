@@ -46,9 +46,9 @@ def test_at_option_selects_a_past_state_in_every_command(raftfs: Raftfs, home: P
             "changed": "old",
             "gone": "old",
         }
-    assert len(raftfs("history", f"{top}/changed", "--at", then).out.splitlines()) == 2
+    assert len(raftfs("history", "list", f"{top}/changed", "--at", then).out.splitlines()) == 2
     assert raftfs("snapshot", "create", home.name, "--at", then).code == 0
-    assert raftfs("undelete", f"{top}/changed", f"{top}/again", "--at", then).code == 0
+    assert raftfs("trash", "restore", f"{top}/changed", f"{top}/again", "--at", then).code == 0
     assert raftfs("cat", f"{top}/again").out == "old"
 
 
@@ -67,9 +67,9 @@ def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str,
             "changed": "old",
             "gone": "old",
         }
-    assert len(raftfs("history", f"{top}/changed", "--at", name).out.splitlines()) == 2
+    assert len(raftfs("history", "list", f"{top}/changed", "--at", name).out.splitlines()) == 2
     assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
-    assert raftfs("undelete", f"{top}/changed", f"{top}/again", option, name).code == 0
+    assert raftfs("trash", "restore", f"{top}/changed", f"{top}/again", option, name).code == 0
     assert raftfs("cat", f"{top}/again").out == "old"
     assert mount._resolve_mount_revision_kwargs(*((name, None) if option == "--revision" else (None, name)), {}) == {
         "revision": revision
@@ -89,7 +89,7 @@ def test_root_directory_has_no_creation_time(raftfs: Raftfs, then: str) -> None:
     shown = dict(line.split(maxsplit=1) for line in raftfs("stat", "/").out.splitlines())
     assert shown["created"] == "-"
     assert json.loads(raftfs("stat", "/", "--json").out)["created_ms"] == 0
-    assert "1970-" not in raftfs("history", "/").out + raftfs("ls", "-l", "/").out
+    assert "1970-" not in raftfs("history", "list", "/").out + raftfs("ls", "-l", "/").out
 
 
 def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path) -> None:
@@ -99,7 +99,7 @@ def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path
         raftfs("put", "file", f"{top}/{name}")
     for name in ("a/first", "b/c/second.txt", "b/d"):
         raftfs("rm", "-r", f"{top}/{name}")
-    done = raftfs("ls", "--deleted", top)
+    done = raftfs("trash", "list", top)
     heads, *rows = (line.split() for line in done.out.splitlines())
     assert heads == ["DELETED", "SIZE", "REVISION", "PATH"]
     assert [(row[-3], row[-1]) for row in rows] == [
@@ -108,13 +108,13 @@ def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path
         ("5", f"{top}/a/first"),
     ]
     assert done.err == "to restore an entry, run `raftfs trash restore PATH`\n"
-    assert raftfs("ls", "--deleted", "-0", "--glob", "*.txt", top).out == f"{top}/b/c/second.txt\0"
-    (found,) = json.loads(raftfs("ls", "--deleted", "--json", f"{top}/a").out)["entries"]
+    assert raftfs("trash", "list", "-0", "--glob", "*.txt", top).out == f"{top}/b/c/second.txt\0"
+    (found,) = json.loads(raftfs("trash", "list", "--json", f"{top}/a").out)["entries"]
     assert (found["path"], found["removed"]) == (f"{top}/a/first", True)
-    assert raftfs("undelete", f"{top}/b/d").code == 0
-    assert f"{top}/b/d" not in raftfs("ls", "--deleted", top).out
-    assert raftfs("ls", "--deleted", "--at", "1h", top).code == exit_codes.USAGE
-    assert raftfs("ls", "--deleted", "/nothing").code == exit_codes.NOT_FOUND
+    assert raftfs("trash", "restore", f"{top}/b/d").code == 0
+    assert f"{top}/b/d" not in raftfs("trash", "list", top).out
+    assert raftfs("trash", "list", "--at", "1h", top).code == exit_codes.USAGE
+    assert raftfs("trash", "list", "/nothing").code == exit_codes.NOT_FOUND
 
 
 def test_invalid_at_and_revision_values_are_usage_errors(raftfs: Raftfs) -> None:

@@ -22,7 +22,7 @@ USER_ERRORS = {
     "rm --if-match 1 /there/f": (exit_codes.CONFLICT, "`raftfs stat` shows the current revision"),
     "mkdir /no/such/place": (exit_codes.NOT_FOUND, "use -p to create parent directories"),
     "mkdir /there": (exit_codes.CONFLICT, "use -p to ignore existing directories"),
-    "history /never": (exit_codes.NOT_FOUND, "no history for /never"),
+    "history list /never": (exit_codes.NOT_FOUND, "no history for /never"),
     "cluster settings foo=1": (
         exit_codes.USAGE,
         "foo: unknown field; valid fields: history_age_s, history_versions",

@@ -76,7 +76,7 @@ def test_every_exit_code_is_explained() -> None:
 def test_help_of_a_command_ignores_its_arguments(capsys: pytest.CaptureFixture[str]) -> None:
     assert shown_by("help lease run name -- false", capsys) == shown_by("lease run --help", capsys)
     assert shown_by("help ls -l", capsys) == shown_by("ls --help", capsys)
-    assert shown_by("help share /a", capsys) == shown_by("share --help", capsys)
+    assert shown_by("help share create /a", capsys) == shown_by("share create --help", capsys)
     assert run(["help", "mirror"]) == exit_codes.USAGE
     assert "use `raftfs sync`" in capsys.readouterr().err
 

@@ -151,11 +151,11 @@ class TwoSiteRun:
                     txn.write(f"/many/{number}", b"%d" % number, parents=True)
         await a.client.copy("/many", "/c")
         await a.client.remove("/many", recursive=True)
-        await self._replicate_and_fail_over(a, b, seconds, [])
+        await self._replicate_and_fail_over(a, b, seconds, "run")
         await b.client.copy("/c", "/many")
         await b.client.remove("/many", recursive=True)
-        await self._replicate_and_fail_over(b, a, seconds, ["--back"])
-        await self._run("follow", "--from", a.urls, "--to", b.urls, "--back", "--once")
+        await self._replicate_and_fail_over(b, a, seconds, "failback")
+        await self._run("replicate", "failback", "--from", a.urls, "--to", b.urls, "--once")
         objects = await read_tree(a.client, [BUCKET])
         for unreplicated in self._unreplicated_objects.values():
             assert unreplicated.isdisjoint(objects), "a failback has changed a bucket"
@@ -171,11 +171,11 @@ class TwoSiteRun:
         self.counts["acknowledged"] = len(a.acknowledged) + len(b.acknowledged)
         assert not (odd := [*a.watch.violations, *b.watch.violations, *a.servers.crashes, *b.servers.crashes]), odd
 
-    async def _replicate_and_fail_over(self, source: Site, target: Site, seconds: float, how: Sequence[str]) -> None:
+    async def _replicate_and_fail_over(self, source: Site, target: Site, seconds: float, verb: str) -> None:
         """Replicate under faults, cut the replicators off from the source, and promote the standby."""
         checker, words = StandbyChecker(source.client, target.client), ["--from", source.urls, "--to", target.urls]
         for host in REPLICATORS:
-            self._start_replicator(host, [*words, *(how if host == REPLICATORS[0] else ["--jobs", "2"])])
+            self._start_replicator(host, [verb, *words] if host == REPLICATORS[0] else ["run", *words, "--jobs", "2"])
             await self._wait_for_status(target, lambda status: status.is_read_only)
         async with asyncio.TaskGroup() as tasks:
             clients = [source.run_workload(random.Random(self._rng.random())) for _ in range(2)]
@@ -192,7 +192,7 @@ class TwoSiteRun:
                 await asyncio.sleep(0.1)
             for task in working:
                 task.cancel()
-        output = json.loads(await self._run("follow", "--to", target.urls, "--promote", "--json"))
+        output = json.loads(await self._run("replicate", "promote", "--to", target.urls, "--json"))
         self._network.remove_drop_rules(cut)
         for process in self._replicators.values():
             assert await asyncio.to_thread(process.wait_gone, RECOVERY_S_MAX), (
@@ -227,7 +227,7 @@ class TwoSiteRun:
         self._replicators = {name: one for name, one in self._replicators.items() if one.alive}
         program = [*self._network.netns_exec_prefix(host), *self._program]
         self._replicators[host] = spawn(
-            ["follow", *words], log=self._directory / f"{host}.log", exit_pipe=None, program=program
+            ["replicate", *words], log=self._directory / f"{host}.log", exit_pipe=None, program=program
         )
 
     async def _run(self, *words: str) -> bytes:
@@ -276,7 +276,7 @@ class TwoSiteRun:
         for host in REPLICATORS:
             network.add_packet_loss(host, -20 * (kind == "loss"))
             if kind == "kill":
-                self._start_replicator(host, words)
+                self._start_replicator(host, ["run", *words])
         for process in victims if kind == "freeze" else ():
             process.send(signal.SIGCONT)
 

@@ -39,7 +39,7 @@ async def read_tree(client: AsyncClient, roots=("/",), revision=None, known=None
     found, known = {}, {} if known is None else known
     for root in roots:
         with suppress(errors.NotFound):
-            async for page in client.export_pages(root, revision=revision, data_since=0):
+            async for page in client._export_pages(root, revision=revision, data_since=0):
                 for entry in page.entries:
                     data, chunks = entry.data, tuple(entry.chunks)
                     if data is None and entry.size:

@@ -44,11 +44,11 @@ class Operator:
         code = await asyncio.to_thread(run, list(words))
         return code, self._capfd.readouterr().err
 
-    async def fail_and_resolve(self, source, target, *words: str, saying: str) -> None:
-        """Run ``raftfs follow``, which must fail, and then the commands that it suggests."""
+    async def fail_and_resolve(self, source, target, *words: str, saying: str, verb: str = "run") -> None:
+        """Run ``raftfs replicate``, which must fail, and then the commands that it suggests."""
         sites = ["--from", source.options.endpoints[0]] if source else []
         to = target if isinstance(target, str) else target.options.endpoints[0]
-        code, message = await self.run("follow", *sites, "--to", to, *words)
+        code, message = await self.run("replicate", verb, *sites, "--to", to, *words)
         assert (code != 0, saying in message) == (True, True), message
         await self.run_suggested_commands(message)
 
@@ -213,7 +213,7 @@ async def test_advice_completes_an_unfinished_failback(operator, pair):
 @scenario_for(advice.source_not_promoted_error, (0,))
 async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     a, b = pair
-    await operator.fail_and_resolve(b, a, "--back", "--once", saying="is not promoted")
+    await operator.fail_and_resolve(b, a, "--once", saying="is not promoted", verb="failback")
     await catch_up((b, a), await fail_back(b, a))
 
 
@@ -224,7 +224,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
     a, b = pair
     if is_promoted:
         await promote(b)
-    await operator.fail_and_resolve(a, b, "--back", "--once", saying="a was not a standby of b")
+    await operator.fail_and_resolve(a, b, "--once", saying="a was not a standby of b", verb="failback")
     await assert_is_standby(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
@@ -232,7 +232,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
 async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, clusters, pair):
     b, other = pair[1], await clusters.new("c", "/d/other")
     await promote(b)
-    await operator.fail_and_resolve(b, other, "--back", "--once", saying="neither that cluster")
+    await operator.fail_and_resolve(b, other, "--once", saying="neither that cluster", verb="failback")
     await assert_is_standby(b, other, "/d/common", "/d/other")
 
 
@@ -241,7 +241,7 @@ async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])
     await promote(b)
-    await operator.fail_and_resolve(b, c, "--back", "--once", saying="c is a standby of a")
+    await operator.fail_and_resolve(b, c, "--once", saying="c is a standby of a", verb="failback")
     await catch_up((b, c), await fail_back(b, c))
     await assert_is_standby(b, c, "/d/common")
 
@@ -252,7 +252,7 @@ async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operat
     await promote(b)
     await catch_up((b, a), await fail_back(b, a))
     await promote(a)
-    await operator.fail_and_resolve(b, a, "--back", "--once", saying="a was promoted after b")
+    await operator.fail_and_resolve(b, a, "--once", saying="a was promoted after b", verb="failback")
     await assert_is_standby(a, b, "/d/common")
 
 
@@ -293,7 +293,7 @@ async def test_advice_frees_space_for_a_promotion(operator, clusters):
     clusters.set_full(b)
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
         tasks.create_task(free_space_after_snapshot_deletion(clusters, b))
-        await operator.fail_and_resolve(None, b, "--promote", saying="too full")
+        await operator.fail_and_resolve(None, b, saying="too full", verb="promote")
     assert (await read_files(b)).keys() == {"/d/large"}
     assert not (await read_status(b)).is_read_only
 
@@ -303,7 +303,7 @@ async def test_advice_promotes_a_standby_despite_skipped_files(operator, cluster
     a, b = await clusters.new("a", "/f"), await clusters.new("b")
     await write_long_path(a)
     await catch_up((a, b))
-    await operator.fail_and_resolve(a, b, "--promote", saying="replication skipped")
+    await operator.fail_and_resolve(a, b, saying="replication skipped", verb="promote")
     await b.write("/f", b"writable")
 
 
@@ -316,8 +316,8 @@ def provider(monkeypatch):
         yield provider
 
 
-async def fill_bucket(operator, source, *words: str) -> None:
-    code, message = await operator.run("follow", "--from", source.options.endpoints[0], "--to", BUCKET, *words)
+async def fill_bucket(operator, source, *words: str, verb: str = "run") -> None:
+    code, message = await operator.run("replicate", verb, "--from", source.options.endpoints[0], "--to", BUCKET, *words)
     assert code == 0, message
 
 
@@ -381,7 +381,7 @@ async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator
 async def test_advice_reseeds_a_promoted_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/old")
     await fill_bucket(operator, a, "--once")
-    await fill_bucket(operator, a, "--detach")
+    await fill_bucket(operator, a, verb="stop")
     assert (await read_status(a)).lags == []
     await a.rename("/old", "/new")
     await operator.fail_and_resolve(a, BUCKET, "--once", saying="was promoted")

@@ -23,7 +23,7 @@ async def users(clusters: ClusterFactory, site: AsyncClient, *names: str) -> lis
 
 
 async def authors(site: AsyncClient) -> dict[str, str | None]:
-    entries = [entry async for page in site.export_pages("/") for entry in page.entries]
+    entries = [entry async for page in site._export_pages("/") for entry in page.entries]
     return {entry.path: entry.author and entry.author.name for entry in entries if entry.path != "/"}
 
 

@@ -126,7 +126,7 @@ async def test_unrelated_or_promoted_bucket_is_not_overwritten(source, target, e
     )
     with connect(endpoint, "s3://no-such-bucket") as missing, pytest.raises(errors.ConfigError, match="create the"):
         await catch_up(source, missing)
-    async with AsyncClient.from_options(endpoint.fs.options) as provider:
+    async with AsyncClient._from_options(endpoint.fs.options) as provider:
         with (
             connect(endpoint, f"s3://{target.name}/loop") as own,
             pytest.raises(errors.Conflict, match="is stored inside"),

@@ -95,14 +95,14 @@ async def test_locks_in_a_partly_replicated_directory_are_read_again_only_where_
     await catch_up(sites, ["/worm/part"])
     listed = []
 
-    class RecordingClient(AsyncClient):
-        async def locked_versions(self, path, **options):
-            listed.append(path)
-            return await super().locked_versions(path, **options)
+    async def record(path, **options):
+        listed.append(path)
+        return await source.admin.retention.list(path, **options)
 
     standby = await Standby.load(target)
     standby.copies_versions = True
-    async with RecordingClient(source.options.endpoints) as recording:
+    async with AsyncClient(source.options.endpoints) as recording:
+        recording.admin.retention.list = record
         replicator = ObjectLockMatcher(SourceReader(recording, BandwidthLimiter([]), 1), standby)
         for _ in range(2):
             await replicator.replicate_locks()

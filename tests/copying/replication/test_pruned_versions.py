@@ -69,7 +69,7 @@ async def read_all_contents(site: AsyncClient, roots) -> set[bytes]:
     for revision in range(await site.revision() + 1):
         for root in roots:
             with suppress(errors.Pruned, errors.NotFound):
-                async for page in site.export_pages(root, revision=revision, skip_pruned=True):
+                async for page in site._export_pages(root, revision=revision, skip_pruned=True):
                     for entry in page.entries:
                         if entry.size and tuple(entry.chunks) not in found:
                             found[tuple(entry.chunks)] = await site.read(entry.path, revision=revision)

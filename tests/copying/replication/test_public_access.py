@@ -163,7 +163,7 @@ async def test_standby_converges(clusters, formats):
         await source.rename(path, "/flags/away")
         await source.rename("/flags/away", path)
     await source.remove("/flags/deleted")
-    await source.undelete("/flags/deleted")
+    await source.trash.restore("/flags/deleted")
     await catch_up((source, target))
     for path in ("/site/new", *moved):
         assert await is_readable(target, path) == await is_readable(source, path), path

@@ -38,7 +38,7 @@ async def test_standby_matches_the_source_at_every_marker_under_random_changes(s
             for _ in range(rng.choice([1, 1, 1, 2, 4])):
                 add_random_operation(txn, rng)
             with suppress(*EXPECTED_ERRORS):
-                await (source.commit(txn) if rng.random() < 0.93 else source.trash.restore(rng.choice(["/a", "/b/a"])))
+                await (source._commit(txn) if rng.random() < 0.93 else source.trash.restore(rng.choice(["/a", "/b/a"])))
             await asyncio.sleep(pause_s * rng.random())
 
     for pause_s in (0.02, 0.0):

@@ -72,12 +72,12 @@ async def test_command_reports_skipped_files_and_failback_tolerates_them(sites):
     source, standby = sites
     await write_long_path(source)
     to, both = (["--to", standby.options.endpoints[0]], ["--from", source.options.endpoints[0]])
-    code, output = await run_cli("--json", "follow", *both, *to, "--once")
+    code, output = await run_cli("--json", "replicate", "run", *both, *to, "--once")
     assert (code, json.loads(output)["failed_files"]) == (1, 3)
     _, output = await run_cli("--endpoint", standby.options.endpoints[0], "doctor")
     assert "not replicated: 3 files (" in output
     assert "wrote 5.0 MiB" in output, "a standby can be checked too"
-    code, output = await run_cli("follow", *to, "--promote")
+    code, output = await run_cli("replicate", "promote", *to)
     assert (code, "NOT replicated: 3 files in" in output) == (0, True)
     await source.write("/late", b"late")
     await catch_up((standby, source), await fail_back(standby, source))

@@ -50,7 +50,7 @@ async def test_only_replicators_can_write_to_the_replicated_paths_until_promotio
     txn.write("/own", b"x")
     txn.remove("/team/in/f")
     with pytest.raises(errors.Forbidden):
-        await target.commit(txn)
+        await target._commit(txn)
     assert await read_tree(target, ["/team/in"]) == await read_tree(source, ["/team/in"])
     assert (await target.history.delete("/team/in/f", old.revision, as_replicator=True)).versions == [old.revision]
     await promote(target)

@@ -15,7 +15,7 @@ from tests.deploy.scenario.runner import CheckFailed, Scenario
 _FIRST: Final = ("l1", "l2", "l3")
 _MORE: Final = ("l4", "l5")
 _SPARE: Final = "l6"
-_JOIN: Final = "runuser -u raftfs -- raftfs recover --join --yes --config /etc/raftfs/node.toml"
+_JOIN: Final = "runuser -u raftfs -- raftfs cluster recover --join --yes --config /etc/raftfs/node.toml"
 
 
 class _Writer:

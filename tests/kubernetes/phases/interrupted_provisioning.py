@@ -101,7 +101,7 @@ class _Trial:
         for budget in writes, _WRITES_MAX:
             await self.run("expand", asked, budget)
         token = base64.b64decode((await self.kubernetes.get(f"{_SECRETS}/{volume_id}"))["data"]["token"]).decode()
-        async with AsyncClient.from_options(replace(self.client.options, token=token, cert=None, key=None)) as pod:
+        async with AsyncClient._from_options(replace(self.client.options, token=token, cert=None, key=None)) as pod:
             quota = await pod.admin.quotas.show(f"/{_NAME}/{volume_id}")
             await pod.write(f"/{_NAME}/{volume_id}/{name}", b"data")
         expect((quota.bytes_max, quota.files) == (2 * 10**6, bool(restore_from)), f"{name} has {quota}")

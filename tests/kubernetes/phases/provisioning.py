@@ -59,7 +59,7 @@ class Tenant:
         return "" if secret is None else base64.b64decode(secret["data"]["token"]).decode()
 
     async def can_list(self, token: str, volume: str) -> bool:
-        async with AsyncClient.from_options(replace(self.admin.options, token=token, cert=None, key=None)) as client:
+        async with AsyncClient._from_options(replace(self.admin.options, token=token, cert=None, key=None)) as client:
             try:
                 await client.admin.quotas.show(f"/volumes/{volume}")
             except errors.Forbidden, errors.Unauthorized:

@@ -254,7 +254,18 @@ def test_source_and_standby_both_show_the_replication_lag(
     client.write("/followed/large", bytes(9 * 1024**2), parents=True)
     with LocalCluster(1) as target, target.client() as other:
         names = f"{client.admin.cluster.status().cluster_id} → {other.admin.cluster.status().cluster_id}"
-        words = ["follow", "--from", cluster.url, "--token", f"@{cluster.token}", "--to", target.url, "--rate", "1"]
+        words = [
+            "replicate",
+            "run",
+            "--from",
+            cluster.url,
+            "--token",
+            f"@{cluster.token}",
+            "--to",
+            target.url,
+            "--rate",
+            "1",
+        ]
         # SIGTERM at the end lets the replicator release its hold on the revision.
         with background_process([*raftfs_command(), *words, "/followed"], env=raftfs_environment()):
             browser.open(f"{target.url}/#replication")

@@ -160,7 +160,7 @@ def test_folder_with_a_pruned_file_is_shown_and_restored(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
     async def prune() -> None:
-        async with AsyncClient.from_options(client.options) as fs:
+        async with AsyncClient._from_options(client.options) as fs:
             await prune_old_versions(fs, "/gaps/logs/sub/busy", "/gaps/logs/tmp/only")
 
     for path in ("/gaps/logs/a", "/gaps/logs/sub/busy", "/gaps/logs/sub/z", "/gaps/logs/tmp/only"):

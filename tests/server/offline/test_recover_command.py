@@ -1,4 +1,4 @@
-"""``raftfs recover``: its output, prompts and exit codes."""
+"""``raftfs cluster recover``: its output, prompts and exit codes."""
 
 import json
 from collections.abc import Callable
@@ -38,14 +38,14 @@ RunRecover = Callable[..., CliResult]
 
 @pytest.fixture
 def recover(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> RunRecover:
-    """Run ``raftfs recover`` in this process, with ``typed`` as its standard input."""
+    """Run ``raftfs cluster recover`` in this process, with ``typed`` as its standard input."""
 
     def call(*words: str | Path, typed: str = "") -> CliResult:
         (tmp_path / "typed").write_text(typed)
         with (tmp_path / "typed").open() as stdin:
             monkeypatch.setattr("sys.stdin", stdin)
             capfd.readouterr()
-            code = run(["recover", *map(str, words)])
+            code = run(["cluster", "recover", *map(str, words)])
         return CliResult(code, *capfd.readouterr())
 
     return call

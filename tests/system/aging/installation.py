@@ -99,7 +99,7 @@ def install(folder: Path) -> Iterator[Installation]:
         target = ["--to", standby.url, "--to-ca", str(standby.ca), "--to-token", f"@{standby.token}"]
         pids = {
             "webdav": _start(stack, folder / "webdav.log", "webdav", "run", "--listen", webdav_address),
-            "replicator": _start(stack, folder / "replicator.log", "follow", *target),
+            "replicator": _start(stack, folder / "replicator.log", "replicate", "run", *target),
         }
         mounts = []
         for name in ("mount1", "mount2"):

@@ -45,17 +45,17 @@ def test_chunks_of_locked_data_are_reported_with_their_paths_and_repaired() -> N
 
         for path in chunk_files(cluster.data_dir("n1")).values():
             path.unlink()
-        assert _run("fsck", "--endpoint", cluster.url).count("repaired from n") == 2
+        assert _run("cluster", "fsck", "--endpoint", cluster.url).count("repaired from n") == 2
 
         node = next(name for name in ("n2", "n3") if name != cluster.leader())
         cluster.stop(node)
         directory = ("--data-dir", str(cluster.data_dir(node)))
         for path in chunk_files(cluster.data_dir(node)).values():
             path.write_bytes(bytes(MIB))
-        assert _run("fsck", *directory, "--chunks", "--repair").count("moved ") == 2
-        report = _run("fsck", *directory, "--chunks")
+        assert _run("cluster", "fsck", *directory, "--chunks", "--repair").count("moved ") == 2
+        report = _run("cluster", "fsck", *directory, "--chunks")
         assert all(f"{path} (version of revision {revisions[path]})" in report for path in files), report
-        survey = json.loads(_run("recover", *directory, "--dry-run", "--json"))
+        survey = json.loads(_run("cluster", "recover", *directory, "--dry-run", "--json"))
         assert [one["path"] for one in survey["lost_versions"]] == list(files)
         cluster.start(node)
         wait_until("the repair", lambda: len(chunk_files(cluster.data_dir(node))) == 2)

@@ -1,4 +1,4 @@
-"""``raftfs fsck`` on a running cluster finds corruption on several disks, and repairs whatever has an intact
+"""``raftfs cluster fsck`` on a running cluster finds corruption on several disks, and repairs whatever has an intact
 replica."""
 
 import json
@@ -32,7 +32,7 @@ def _flip(disk: Disk, path: Path, part: float = 0.5) -> None:
 
 
 def _fsck(cluster: LocalCluster, code: int, *options: str) -> str:
-    command = [*raftfs_command(), "fsck", "--endpoint", cluster.url, *options]
+    command = [*raftfs_command(), "cluster", "fsck", "--endpoint", cluster.url, *options]
     done = subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, timeout=120)
     print(done.stdout, done.stderr)
     assert done.returncode == code

@@ -53,7 +53,7 @@ def _record_identifiers(interfaces: Interfaces, path: str, version: Version, ent
 
 def _record_new_id(interfaces: Interfaces, path: str, version: Version) -> None:
     library = interfaces.library
-    history = library.fs.history(library.absolute(path)).versions
+    history = library.fs.history.list(library.absolute(path)).versions
     ids = [past.version_id for past in history if past.contents_revision == version.origin]
     if not ids or ids[0] == NULL_ID:
         raise Difference("wrong versions", f"the null version of {path} was replaced")

@@ -27,6 +27,7 @@ from tests.interfaces.mount.conftest import MountProcess
 from tests.interfaces.mount.model_checking.shared_cache import SharedCache, shared_cache
 from tests.support.clusters import FAST_HOUSEKEEPING, SMALL_RESERVE_BYTES, wait_until
 from tests.support.processes import background_process
+from tests.system.interfaces.flat_client import with_namespaces
 from tests.system.interfaces.nearly_full_disk import nearly_full_disk
 
 PATIENT_S = 120.0
@@ -89,10 +90,10 @@ def deploy(*, nearly_full: bool = False) -> Iterator[Deployment]:
             settings["chunk_grace_s"] = limits.HISTORY_READ_S  # the least that never shortens the read window
         cluster = LocalCluster(3, folder / "disk" / "cluster", reserve_bytes=SMALL_RESERVE_BYTES, **settings)
         stack.enter_context(cluster)
-        fs = stack.enter_context(cluster.client(deadline_s=PATIENT_S))
-        wait_until("the newest data format", lambda: fs.cluster_status().format == FORMAT_VERSION)
-        fs.cluster_configure({"history_versions": 10_000})  # the model expects that no version expires
-        secret = fs.token_create(_S3_KEY, ["admin:/"], s3=True)
+        fs = stack.enter_context(with_namespaces(cluster.client(deadline_s=PATIENT_S)))
+        wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
+        fs.admin.cluster.set_settings({"history_versions": 10_000})  # the model expects that no version expires
+        secret = fs.admin.tokens.create(_S3_KEY, ["admin:/"], s3=True)
         port = free_block()
         patient = _start_clients(stack, cluster, secret, port, PATIENT_S, beside=cluster.nodes[0])
         impatient = _start_clients(stack, cluster, secret, port + 2, IMPATIENT_S, beside=cluster.nodes[1])
@@ -151,7 +152,7 @@ def _start_clients(
         config=Config(signature_version="s3v4", retries={"max_attempts": 0}, read_timeout=2 * PATIENT_S, proxies={}),
     )
     stack.enter_context(closing(s3))
-    fs = stack.enter_context(cluster.client(deadline_s=timeout_s))
+    fs = stack.enter_context(with_namespaces(cluster.client(deadline_s=timeout_s)))
     return Clients(timeout_s, fs, s3, f"http://{addresses['webdav']}", tuple(pids))
 
 

@@ -43,9 +43,9 @@ class Episode:
             difference.__cause__ = error
             return difference
         finally:
-            for snapshot in self._fs.snapshot_list():
+            for snapshot in self._fs.snapshots.list():
                 if snapshot.name.startswith("before-restore-"):  # their number is limited
-                    self._fs.snapshot_delete(snapshot.name)
+                    self._fs.snapshots.delete(snapshot.name)
         return None
 
     def _run_steps(self, steps: Iterable[Step]) -> None:

@@ -80,7 +80,7 @@ def test_erasure_is_not_reported_complete_while_a_snapshot_has_the_version() -> 
         fs.admin.cluster.set_settings({"history_age_s": 0})
         wrong = fs.write("/key", SECRET.ljust(2000))
         fs.snapshots.create("monday")
-        done = run_cli(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
+        done = run_cli(cluster, "history", "delete", "/key", "--revision", str(wrong.revision), "--wait")
         assert (done.returncode != 0, "raftfs cluster wait --erased" in done.stderr) == (True, True), done.stderr
         assert "snapshots prevent the erasure of 1 forgotten version" in run_cli(cluster, "cluster", "status").stdout
         fs.snapshots.delete("monday")

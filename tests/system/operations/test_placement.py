@@ -54,10 +54,10 @@ def check_files(urls: list[str], files: dict[str, bytes]) -> None:
 
 
 def recover(cluster: LocalCluster, node: str, *words: str) -> str:
-    """Run ``raftfs recover`` for a stopped node, and return its output."""
+    """Run ``raftfs cluster recover`` for a stopped node, and return its output."""
     config = cluster.data_dir(node).parent / "raftfs.toml"
     done = subprocess.run(
-        [*raftfs_command(), "recover", "--config", str(config), *words],
+        [*raftfs_command(), "cluster", "recover", "--config", str(config), *words],
         env=raftfs_environment(),
         capture_output=True,
         text=True,

@@ -71,17 +71,19 @@ class Operator:
         return self._command("backup", "cat", self.backups, path, "--version-id", version_id)
 
     def resume_rules(self, target: LocalCluster) -> Command:
-        return self._command("rule", "resume", *_connection(target))
+        return self._command("lifecycle", "resume", *_connection(target))
 
     def catch_up(self, source: LocalCluster, standby: LocalCluster) -> Command:
-        return self._command("follow", "--from", source.url, "--token", f"@{source.token}", *_to(standby), "--once")
+        return self._command(
+            "replicate", "run", "--from", source.url, "--token", f"@{source.token}", *_to(standby), "--once"
+        )
 
     def promote(self, standby: LocalCluster) -> Command:
-        return self._command("follow", *_to(standby), "--promote")
+        return self._command("replicate", "promote", *_to(standby))
 
     def detach(self, standby: LocalCluster) -> Command:
         """Without a source to fail back to, the snapshot that the promotion has created is not needed."""
-        return self._command("follow", *_to(standby), "--detach")
+        return self._command("replicate", "stop", *_to(standby))
 
     def import_buckets(self, minio_url: str, target: LocalCluster, *options: str) -> Command:
         command = self._command("import", minio_url, *options, *_connection(target))

@@ -153,12 +153,12 @@ def test_commands_show_authors(
     write_as(servers, "/shown/f", PERSON)
     assert ["author", *str(PERSON).split()] in map(str.split, raftfs("stat", "/shown/f").splitlines())
     fs.remove("/shown/f")
-    heading, version = raftfs("history", "/shown/f").splitlines()
+    heading, version = raftfs("history", "list", "/shown/f").splitlines()
     assert (version.index('Ü "%41" (sso:a:1)'), version.endswith("deleted by writer")) == (
         heading.index("AUTHOR"),
         True,
     )
-    assert [line.split()[-2] for line in raftfs("ls", "--deleted", "/shown").splitlines()] == ["BY", "writer"]
+    assert [line.split()[-2] for line in raftfs("trash", "list", "/shown").splitlines()] == ["BY", "writer"]
     assert [line.split("  ")[-1] for line in raftfs(*watch).splitlines()] == [f"by {PERSON}", "by writer"]
     assert json.loads(raftfs(*watch, "--json").splitlines()[0])["changes"][0]["author"] == PERSON.model_dump()
     assert raftfs(*watch, "--exec", 'echo "$RAFTFS_AUTHOR"').splitlines() == ["person:sso:a:1", "writer"]

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.deep
 @pytest.mark.parametrize("old_part", ["replicator", "standby"])
 def test_standby_loses_a_binding_that_cannot_be_copied(tmp_path: Path, old_part: str) -> None:
     old = extract_release(5, tmp_path / "old")
-    replicator = old.program if old_part == "replicator" else raftfs_command()
+    replicator = [*old.program, "follow"] if old_part == "replicator" else [*raftfs_command(), "replicate", "run"]
     standby = LocalCluster(nodes=1, dir=tmp_path / "standby")
     try:
         for name in (*standby.nodes, "frontend"):
@@ -28,7 +28,7 @@ def test_standby_loses_a_binding_that_cannot_be_copied(tmp_path: Path, old_part:
             wait_until("the standby's format", lambda: (second.admin.cluster.status().format or 0) >= 5)
 
             def replicate() -> list[str]:
-                words = ["follow", "--from", source.url, "--to", standby.url, "--with", "bindings", "--once"]
+                words = ["--from", source.url, "--to", standby.url, "--with", "bindings", "--once"]
                 subprocess.run([*replicator, *words], timeout=120, check=False)
                 return [binding.name for binding in second.admin.bindings.list()]
 

@@ -75,7 +75,7 @@ def test_application_reads_its_version_from_a_copy(releases: str, method: str, t
     ):
         version_id = store_two_versions(source)
         if method == "standby":
-            run(command, "follow", "--from", source.url, "--to", target.url, "--once")
+            run(command, "replicate", "run", "--from", source.url, "--to", target.url, "--once")
         else:
             backups = tmp_path / "backups"
             recipient = run(command, "backup", "keygen", tmp_path / "key").strip()

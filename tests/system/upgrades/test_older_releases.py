@@ -41,7 +41,7 @@ SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s":
 
 
 async def delete_bucket_policy(fs) -> None:
-    async with GatewayClient.from_options(fs.options) as store:
+    async with GatewayClient._from_options(fs.options) as store:
         await store.buckets.set_policy("bucket", None)
 
 

@@ -3,7 +3,7 @@
 # hide the source's key of the same name, and so survive its revocation.
 - name: Check whether the cluster is a standby
   ansible.builtin.command:
-    argv: "{{ [raftfs_command, 'follow', '--status', '--json', '--timeout', raftfs_settle_s_max | string] + raftfs_as_target }}"
+    argv: "{{ [raftfs_command, 'replicate', 'status', '--json', '--timeout', raftfs_settle_s_max | string] + raftfs_as_target }}"
   register: raftfs_standby_asked
   changed_when: false
   failed_when: raftfs_standby_asked.rc not in [0, 3] # 3: it has never been one

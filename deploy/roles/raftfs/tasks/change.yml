@@ -4,19 +4,20 @@
 - name: Switch over to the other site
   vars:
     raftfs_old: "{{ 'there' if raftfs_new == 'here' else 'here' }}"
-    raftfs_forth: "{{ [raftfs_command, 'follow'] + raftfs_sites[raftfs_old] | raftfs_site_words('from', raftfs_tls_on_machine)
+    raftfs_forth: "{{ raftfs_sites[raftfs_old] | raftfs_site_words('from', raftfs_tls_on_machine)
       + raftfs_sites[raftfs_new] | raftfs_site_words('to', raftfs_tls_on_machine) }}"
   when: raftfs_pair.source != raftfs_new
   block:
     - name: Let the standby catch up while the source still accepts writes
       ansible.builtin.command:
-        argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_forth + ['--once'] + raftfs_follow_options + raftfs_follow_paths }}"
+        argv: "{{ ['timeout', raftfs_settle_s_max | string, raftfs_command, 'replicate', 'run', '--once']
+          + raftfs_forth + raftfs_follow_options + raftfs_follow_paths }}"
       changed_when: false
       when: raftfs_pair.target == raftfs_new
 
     - name: Stop writes on the source and promote the standby
       ansible.builtin.command:
-        argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_forth + ['--promote'] }}"
+        argv: "{{ ['timeout', raftfs_settle_s_max | string, raftfs_command, 'replicate', 'promote'] + raftfs_forth }}"
       register: raftfs_promoted
       changed_when: true
       when: raftfs_pair[raftfs_new].state == 'read-only'

@@ -6,10 +6,8 @@
     raftfs_failback_options: "{{ [raftfs_failback_merge] | flatten | map('regex_replace', '^', '--merge=') | list
       + ([] if raftfs_failback_auto_merge | bool else ['--no-auto-merge'])
       + (['--dry-run'] if ansible_check_mode else []) }}"
-    # Every release understands the second spelling.
-    raftfs_failback_verb: "{{ ['replicate', 'failback'] if raftfs_failback_options else ['follow', '--back'] }}"
   ansible.builtin.command:
-    argv: "{{ ['timeout', raftfs_settle_s_max | string, raftfs_command] + raftfs_failback_verb
+    argv: "{{ ['timeout', raftfs_settle_s_max | string, raftfs_command, 'replicate', 'failback']
       + raftfs_sites[raftfs_new] | raftfs_site_words('from', raftfs_tls_on_machine)
       + raftfs_sites[raftfs_old] | raftfs_site_words('to', raftfs_tls_on_machine)
       + ['--once'] + raftfs_failback_options + raftfs_follow_options }}"

@@ -1,7 +1,7 @@
 ---
 - name: Get the replication status of this site
   ansible.builtin.command:
-    argv: "{{ [raftfs_command, 'follow', '--status'] + raftfs_as_target }}"
+    argv: "{{ [raftfs_command, 'replicate', 'status'] + raftfs_as_target }}"
   register: raftfs_has
   changed_when: false
   failed_when: false
@@ -43,7 +43,7 @@
 
 - name: Promote the standby cluster
   ansible.builtin.command:
-    argv: "{{ [raftfs_command, 'follow', '--promote'] + raftfs_as_target }}"
+    argv: "{{ [raftfs_command, 'replicate', 'promote'] + raftfs_as_target }}"
   register: raftfs_promoted
   changed_when: raftfs_promoted.stdout != raftfs_has.stdout
   when: raftfs_promote != '' and not ansible_check_mode

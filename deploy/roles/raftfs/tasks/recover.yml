@@ -43,5 +43,5 @@
       - "1. Remove all hosts except {{ inventory_hostname }} from raftfs_nodes, and run site.yml to update the frontends.{{
         ' Leave out raftfs_witness: true until step 3.' if raftfs_witness | default(false) | bool else '' }}"
       - "2. Prepare hosts for the new members. To reuse another survivor and keep its chunks, which may be the only replicas, run on it:
-        {{ (raftfs_as_user + ['recover', '--join', '--config', raftfs_etc ~ '/node.toml']) | join(' ') }}"
+        {{ (raftfs_as_user + ['cluster', 'recover', '--join', '--config', raftfs_etc ~ '/node.toml']) | join(' ') }}"
       - "3. Add the hosts to raftfs_nodes, and run add_node.yml."

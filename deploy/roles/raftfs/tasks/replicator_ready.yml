@@ -22,7 +22,7 @@
 - name: Validate the replicator options with the selected release
   ansible.builtin.import_tasks: check.yml
   vars:
-    raftfs_asked_words: "{{ ['follow', '--help'] + raftfs_follow_options }}"
+    raftfs_asked_words: "{{ ['replicate', 'run', '--help'] + raftfs_follow_options }}"
   when: raftfs_follow_options | length > 0
 
 - name: Query the other site

@@ -17,7 +17,7 @@
 
     - name: Wait until replication has been initialized
       ansible.builtin.command:
-        argv: "{{ [raftfs_command, 'follow', '--status'] + raftfs_sites.here | raftfs_site_words('to', raftfs_tls_on_machine) }}"
+        argv: "{{ [raftfs_command, 'replicate', 'status'] + raftfs_sites.here | raftfs_site_words('to', raftfs_tls_on_machine) }}"
       register: raftfs_begun
       until: raftfs_begun.rc == 0
       retries: 20

@@ -5,7 +5,7 @@
 
 - name: Measure the replication lag
   ansible.builtin.command:
-    argv: "{{ [raftfs_command, 'follow', '--status', '--json']
+    argv: "{{ [raftfs_command, 'replicate', 'status', '--json']
       + raftfs_sites[raftfs_pair.source] | raftfs_site_words('from', raftfs_tls_on_machine)
       + raftfs_sites[raftfs_pair.target] | raftfs_site_words('to', raftfs_tls_on_machine) }}"
   register: raftfs_measured

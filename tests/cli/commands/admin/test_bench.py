@@ -1,4 +1,4 @@
-"""``raftfs bench`` against a real cluster."""
+"""``raftfs cluster bench`` against a real cluster."""
 
 import json
 
@@ -13,7 +13,7 @@ from tests.cli.conftest import Raftfs
 @pytest.mark.parametrize(("size", "processes"), [(100, 1), (100_000, 2)])
 def test_bench_reports_consistent_results_and_deletes_its_files(raftfs: Raftfs, size: int, processes: int) -> None:
     words = ("--size", str(size), "--clients", "4", "--processes", str(processes), "--seconds", "0.5")
-    done = raftfs("bench", *words, "--json")
+    done = raftfs("cluster", "bench", *words, "--json")
     assert (done.code, done.err) == (0, "")
     report = json.loads(done.out)
     assert [one["what"] for one in report["results"]] == ["put", "get"]
@@ -27,7 +27,7 @@ def test_bench_reports_consistent_results_and_deletes_its_files(raftfs: Raftfs, 
 
 
 def test_bench_exits_as_unavailable_if_no_server_responds(raftfs: Raftfs) -> None:
-    done = raftfs("bench", "--endpoint", "http://127.0.0.1:9", "--timeout", "1")
+    done = raftfs("cluster", "bench", "--endpoint", "http://127.0.0.1:9", "--timeout", "1")
     assert (done.code, done.out) == (exit_codes.UNAVAILABLE, "")
     assert "RAFTFS_ENDPOINTS" in done.err
 

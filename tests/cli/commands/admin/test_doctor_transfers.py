@@ -97,7 +97,7 @@ async def test_lack_of_space_for_the_check_is_a_problem_even_without_a_full_disk
     """A small disk can have 15% free, and still too little for the check."""
     with cluster.client() as blocking:
         options = blocking.options
-    async with AsyncClient.from_options(options) as fs:
+    async with AsyncClient._from_options(options) as fs:
         found = await diagnose(fs)
         probe = found.probes[0]
         report = probe.report.model_copy(update={"free_bytes": probe.report.reserve_bytes + MIB})

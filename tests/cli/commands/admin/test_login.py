@@ -301,7 +301,7 @@ def test_shares_and_tokens_of_a_person_are_revoked_only_on_request(
 ) -> None:
     admin.admin.bindings.create("company", "company", "groups", "staff", ["admin:/"])
     log_in(raftfs)
-    assert [raftfs("token", "create", "service").code, raftfs("share", "/team/file").code] == [0, 0]
+    assert [raftfs("token", "create", "service").code, raftfs("share", "create", "/team/file").code] == [0, 0]
     for options, left in (((), (1, True)), (("--shares",), (0, True)), (("--tokens",), (0, False))):
         assert raftfs("token", "revoke", "--person", person, as_admin(cluster), *options).code == 0
         assert (len(admin.shares.list()), "service" in {one.name for one in admin.admin.tokens.list()}) == left
@@ -368,7 +368,7 @@ def test_commands_take_a_jwt_and_keep_it_from_other_clusters(
     assert raftfs("whoami", as_admin(cluster)).out.startswith("root token")
     other = cluster.node_urls["n1"]
     assert "authentication required" in raftfs("sync", "raftfs:/team", f"{other}:/copy").err
-    assert "authentication required" in raftfs("follow", "--status", "--to", other).err
+    assert "authentication required" in raftfs("replicate", "status", "--to", other).err
     monkeypatch.setenv("RAFTFS_JWT", "/var/run/token")
     assert "to name a file, write @FILE" in raftfs("ls").err
     monkeypatch.delenv("RAFTFS_JWT")
@@ -418,19 +418,25 @@ def test_personal_keys_work_with_webdav_and_s3_until_the_binding_is_deleted(
     raftfs: Raftfs, cluster: LocalCluster, admin: Client, home: Path
 ) -> None:
     log_in(raftfs)
-    assert raftfs("key", "create", "too-much", "admin:/", "--file", "key").code == exit_codes.DENIED
-    assert raftfs("key", "create", "laptop", "--file", "key").code == 0
-    assert "exists" in raftfs("key", "create", "again", "--file", "key").err
+    assert (
+        raftfs("token", "create", "--personal", "too-much", "admin:/", "--secret-to", "key").code == exit_codes.DENIED
+    )
+    assert raftfs("token", "create", "--personal", "laptop", "--secret-to", "key").code == 0
+    assert "exists" in raftfs("token", "create", "--personal", "again", "--secret-to", "key").err
     assert stat.S_IMODE((home / "key").stat().st_mode) == 0o600
     password = (home / "key").read_text().strip()
     assert raftfs("token", "create", "--personal", "rclone", "--s3", "--secret-to", "s3.env").code == 0
     variables = dict(line.split("=") for line in (home / "s3.env").read_text().splitlines())
-    spare = json.loads(raftfs("key", "create", "spare", "reader:/team", "--expires", "1h", "--json").out)
-    assert raftfs("key", "revoke", spare["name"]).code == 0
+    spare = json.loads(
+        raftfs("token", "create", "--personal", "spare", "reader:/team", "--expires", "1h", "--json").out
+    )
+    assert raftfs("token", "revoke", "--personal", spare["name"]).code == 0
     spare = json.loads(raftfs("token", "create", "--personal", "spare", "--json").out)
     assert raftfs("token", "revoke", "--personal", spare["name"]).code == 0
-    assert raftfs("token", "list", "--personal") == raftfs("key", "list")
-    assert sorted(line.split()[1] for line in raftfs("key", "list").out.splitlines()[1:]) == ["laptop", "rclone"]
+    assert sorted(line.split()[1] for line in raftfs("token", "list", "--personal").out.splitlines()[1:]) == [
+        "laptop",
+        "rclone",
+    ]
     s3 = boto3.client(
         "s3",
         endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"],

@@ -23,12 +23,12 @@ def cluster() -> Iterator[LocalCluster]:
 def _stolen(raftfs: Raftfs, cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTFS_TOKEN", f"@{cluster.token}")
     raftfs("token", "revoke", "--shares", "stolen")
-    assert raftfs("token", "create", "stolen", "writer:/", "--file", "stolen").code == 0
-    assert raftfs("--token", "@stolen", "share", "/").code == 0
+    assert raftfs("token", "create", "stolen", "writer:/", "--secret-to", "stolen").code == 0
+    assert raftfs("--token", "@stolen", "share", "create", "/").code == 0
 
 
 def _share_count(raftfs: Raftfs) -> int:
-    return len(json.loads(raftfs("share", "--list", "--json").out)["shares"])
+    return len(json.loads(raftfs("share", "list", "--json").out)["shares"])
 
 
 def test_shares_option_also_revokes_the_shares_of_the_token(raftfs: Raftfs) -> None:
@@ -64,11 +64,14 @@ def test_revoke_prompts_about_shares_on_a_terminal(raftfs: Raftfs, typed: bytes,
 
 
 @pytest.mark.parametrize(
-    ("words", "is_shortened"), [([], True), (["--public"], True), (["--for", "2h"], True), (["--for", "1m"], False)]
+    ("words", "is_shortened"),
+    [([], True), (["--public"], True), (["--expires", "2h"], True), (["--expires", "1m"], False)],
 )
 def test_share_reports_that_it_expires_with_the_token(raftfs: Raftfs, words: list[str], is_shortened: bool) -> None:
-    assert raftfs("token", "create", "brief", "writer:/", "--expires", "1h", "--file", "brief").code == 0
-    assert ("expires with your token" in raftfs("--token", "@brief", "share", "/", *words).err) == is_shortened
+    assert raftfs("token", "create", "brief", "writer:/", "--expires", "1h", "--secret-to", "brief").code == 0
+    assert (
+        "expires with your token" in raftfs("--token", "@brief", "share", "create", "/", *words).err
+    ) == is_shortened
     assert raftfs("token", "revoke", "--shares", "brief").out == "brief: revoked, with 1 share\n"
 
 
@@ -79,14 +82,14 @@ def test_public_files_are_found_and_made_private(raftfs: Raftfs, cluster: LocalC
         fs.write("/site/private", b"x")
     assert raftfs("find", "/site", "--public").out.split() == ["/site/a", "/site/d/b", "/site/d/c"]
     assert "public-read" in raftfs("stat", "/site/a").out
-    assert raftfs("share", "--revoke", "/site/a").out == "/site/a: revoked\n"
+    assert raftfs("share", "delete", "/site/a").out == "/site/a: revoked\n"
     assert "public-read" not in raftfs("stat", "/site/a").out
-    assert raftfs("share", "--revoke-acls", "/site").out == "/site: ACLs revoked: 2\n"
+    assert raftfs("share", "revoke-acls", "/site").out == "/site: ACLs revoked: 2\n"
     assert raftfs("find", "--public").out == "/elsewhere\n"
 
 
 def test_descendants_are_listed_and_revoked(raftfs: Raftfs) -> None:
-    raftfs("token", "create", "lead", "admin:/team", "--expires", "1h", "--file", "lead")
+    raftfs("token", "create", "lead", "admin:/team", "--expires", "1h", "--secret-to", "lead")
     created = raftfs("--token", "@lead", "token", "create", "planted", "reader:/team")
     assert "planted cannot outlive its creator" in created.err
     _, row = raftfs("token", "list", "--descendants-of", "lead").out.splitlines()

@@ -86,7 +86,7 @@ def test_losing_versions_needs_a_confirmation(cluster: LocalCluster, raftfs: Raf
     with cluster.client() as client:
         client.write("/docs/a", b"123")
         newest = client.write("/docs/a", b"4")
-    assert raftfs("history", "/docs/a").out.splitlines()[1].split()[-1] == newest.version_id
+    assert raftfs("history", "list", "/docs/a").out.splitlines()[1].split()[-1] == newest.version_id
     assert raftfs("quota", "/docs").out.splitlines()[-1].split()[:4] == ["kept", "bytes", "3", "(count"]
     assert ["1", "none", "1", "1024", "1", "3", "yes", "/docs"] in map(
         str.split, raftfs("quota", "--all").out.split("\n")
@@ -97,7 +97,7 @@ def test_losing_versions_needs_a_confirmation(cluster: LocalCluster, raftfs: Raf
         ("history-policy", "remove", "/docs"),
         ("bucket", "set", "docs", "--history-versions", "100"),
         ("bucket", "delete", "docs", "--force"),
-        ("rule", "set", "/docs", "--history", "90d"),
+        ("lifecycle", "set", "/docs", "--history", "90d"),
     ):
         with terminal("n"):
             assert raftfs(*words).code == INTERRUPTED, words

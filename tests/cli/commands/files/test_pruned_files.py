@@ -73,8 +73,8 @@ def test_a_pruned_file_that_is_not_asked_for_is_no_error(raftfs: Raftfs, cluster
 def test_copies_have_the_rest(raftfs: Raftfs, cluster: LocalCluster, home: Path, revision: int) -> None:
     assert raftfs("get", "-r", "/d", "got", "--revision", str(revision)).code == NOT_FOUND
     assert files_in(home / "got") == OLD
-    assert raftfs("undelete", "/d", "/undeleted", "--revision", str(revision)).code == NOT_FOUND
-    assert "is not replaced" in raftfs("undelete", "/d", "--replace", "--revision", str(revision)).err
+    assert raftfs("trash", "restore", "/d", "/undeleted", "--revision", str(revision)).code == NOT_FOUND
+    assert "is not replaced" in raftfs("trash", "restore", "/d", "--replace", "--revision", str(revision)).err
     assert raftfs("get", "-r", "/undeleted").code == 0
     assert files_in(home / "undeleted") == OLD
     with urlopen(f"{cluster.url}/v1/archive/d?revision={revision}&skip_pruned=true") as response:

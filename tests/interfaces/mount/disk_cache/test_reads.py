@@ -109,7 +109,7 @@ async def test_patched_file_with_several_pages_of_chunks(client: MountClient, tm
     for start in range(7, len(data), limits.CHUNK_BYTES):
         data[start : start + 5] = b"patch"
         await client.compose("/file", [Slice("/file", 0, start), b"patch", Slice("/file", start + 5)])
-    assert (await client.export_page("/file")).entries[0].more
+    assert (await client._export_page("/file")).entries[0].more
     assert await _read_sequentially(client, "/file", tmp_path / "cache") == data
     async with running_cache(tmp_path / "cache") as cache:
         version = CachedVersion(cache, client, await client.read_entry("/file"))

@@ -22,7 +22,7 @@ async def test_download_of_an_old_version_resumes(endpoint: Endpoint, s3: Any, b
     old = s3.put_object(**key, Body=data)["VersionId"]
     s3.put_object(**key, Body=b"new")
     s3.put_object_tagging(**key, VersionId=old, Tagging={"TagSet": [{"Key": "a", "Value": "1"}]})
-    async with GatewayClient.from_options(endpoint.fs.options) as store:
+    async with GatewayClient._from_options(endpoint.fs.options) as store:
         opened = await store.open_version_download(f"/{bucket}/d/k", old, None)
         await opened.download.aclose()  # drops the response, so the data needs a new request
         assert await opened.download.read_all() == data

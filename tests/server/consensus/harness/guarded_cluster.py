@@ -220,7 +220,7 @@ class GuardedCluster(VirtualCluster):
                 TermFile.create(self.directory / name / "term")
 
     def corrupt_and_repair(self, name: str, *, log: bool = False, state: bool = False, term: bool = False) -> None:
-        """Make a stopped node lose data, and repair it as ``raftfs fsck --repair`` does: without a log it has only its
+        """Make a stopped node lose data, and repair it as ``fsck --repair`` does: without a log it has only its
         state, and a complete log rebuilds the state."""
         directory, stored = self.directory / name, self.states[name]
         if state and not log:  # an earlier repair may have compacted the log

@@ -5,10 +5,12 @@ import shlex
 import shutil
 from pathlib import Path
 
-from tests.system.interfaces.deployment import Deployment
+from tests.system.interfaces.deployment import IS_OLDER_RELEASE, Deployment
 from tests.system.interfaces.outcomes import Difference, Unavailable
 
 _FAILURE = 1
+_UNDELETE = ["undelete"] if IS_OLDER_RELEASE else ["history", "restore"]
+_RESTORE = ["restore"] if IS_OLDER_RELEASE else ["snapshot", "restore"]
 _NOT_FOUND = 3
 _UNAVAILABLE = 5
 _UNKNOWN_OUTCOME = 6
@@ -67,11 +69,11 @@ class Command:
 
     def undelete(self, path: str, revision: int | None = None) -> None:
         replace = [] if revision is None else ["--replace"]
-        self.run("undelete", self._absolute(path), *_revision_option(revision), *replace)
+        self.run(*_UNDELETE, self._absolute(path), *_revision_option(revision), *replace)
 
     def restore(self, revision: int) -> bool:
         """Return whether all paths were restored."""
-        return self.run("restore", self._root, *_revision_option(revision), tolerated=_FAILURE) == 0
+        return self.run(*_RESTORE, self._root, *_revision_option(revision), tolerated=_FAILURE) == 0
 
     def sync_up(self, directory: str, contents: dict[str, bytes]) -> None:
         self._fill_local_directory(contents)

@@ -41,17 +41,17 @@ class Library:
         self.fs.write(self.absolute(path), content, public=True)
 
     def set_public(self, path: str, *, is_public: bool) -> None:
-        self.fs.set_public(self.absolute(path), is_public)
+        self.fs.shares.set_public(self.absolute(path), is_public)
 
     def configure_bucket(self, settings: BucketSettings) -> None:
         """Set the tags and the CORS rule."""
         cors = None
         if settings.cors_origin is not None:  # not imported by name, because the checker also runs with release 0.2.0
             cors = [raftfs.CorsRule(origins=[settings.cors_origin], methods=["GET"])]
-        self.fs.set_bucket(self.root, tags=settings.tags, cors=cors)
+        self.fs.buckets.set(self.root, tags=settings.tags, cors=cors)
 
     def bucket_settings(self) -> BucketSettings:
-        bucket = self.fs.bucket(self.root)
+        bucket = self.fs.buckets.show(self.root)
         return BucketSettings(bucket.versioning == "Enabled", bucket.tags, bucket.cors and bucket.cors[0].origins[0])
 
     def put(self, path: str, content: bytes) -> None:
@@ -79,8 +79,8 @@ class Library:
         self.fs.remove(self.absolute(path), recursive=True)
 
     def undelete(self, path: str, revision: int | None = None) -> None:
-        self.fs.undelete(self.absolute(path), revision=revision, replace=revision is not None)
+        self.fs.trash.restore(self.absolute(path), revision=revision, replace=revision is not None)
 
     def restore(self, revision: int) -> bool:
         """Return whether all paths were restored."""
-        return not self.fs.restore(self.root, revision=revision).failed
+        return not self.fs.snapshots.restore(self.root, revision=revision).failed

@@ -70,7 +70,7 @@ class UndeleteBucket(Operation):
 
     def run(self, interfaces: Interfaces, model: Model) -> None:
         library = interfaces.library
-        library.fs.undelete(library.root, revision=model.checkpoint(self.step).revision, replace=True)
+        library.fs.trash.restore(library.root, revision=model.checkpoint(self.step).revision, replace=True)
 
 
 @operation
@@ -88,6 +88,6 @@ class CopyOverBucket(Operation):
         root = interfaces.library.root
         other = f"{root}-other"
         fs.copy(root, other)
-        fs.set_bucket(other, versioning="Suspended", tags={"bucket": "other"})
+        fs.buckets.set(other, versioning="Suspended", tags={"bucket": "other"})
         fs.copy(other, root, replace=True)
         fs.remove(other, recursive=True)

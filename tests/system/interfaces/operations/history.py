@@ -132,7 +132,7 @@ class RestoreAfterPruning(Operation):
         library = interfaces.library
         checkpoint = model.checkpoint(self.step)
         self._prune(library)
-        failed = library.fs.restore(library.root, revision=checkpoint.revision).failed
+        failed = library.fs.snapshots.restore(library.root, revision=checkpoint.revision).failed
         for path in PATHS:
             if library.absolute(path) in failed:
                 found = library.read(path)
@@ -149,8 +149,8 @@ class RestoreAfterPruning(Operation):
         return [model.content(other) for other in others]
 
     def _prune(self, library: Library) -> None:
-        library.fs.set_lifecycle(library.root, [LifecycleRule(id="prune", prefix=self.path, noncurrent_s=1)])
+        library.fs.admin.lifecycle.set(library.root, [LifecycleRule(id="prune", prefix=self.path, noncurrent_s=1)])
         deadline = time.monotonic() + _PRUNE_S_MAX
-        while len(library.fs.history(library.absolute(self.path)).versions) > 1 and time.monotonic() < deadline:
+        while len(library.fs.history.list(library.absolute(self.path)).versions) > 1 and time.monotonic() < deadline:
             time.sleep(0.1)
-        library.fs.set_lifecycle(library.root, [])
+        library.fs.admin.lifecycle.set(library.root, [])

@@ -45,7 +45,7 @@ class EnableVersioningAndWrite(EnableVersioning, DataOperation):
     def run(self, interfaces: Interfaces, model: Model) -> None:
         s3 = interfaces.s3
         s3.read(self.path)
-        interfaces.library.fs.set_bucket(s3.bucket, versioning="Enabled")
+        interfaces.library.fs.buckets.set(s3.bucket, versioning="Enabled")
         version_id = s3.client.put_object(Bucket=s3.bucket, Key=self.path, Body=self.data).get("VersionId", NULL_ID)
         if version_id == NULL_ID:
             raise Difference("wrong versions", f"the write of {self.path} returned no version ID")
@@ -136,12 +136,12 @@ class PruneHistory(Operation):
         probe = f"{interfaces.library.root}.probe"  # outside the bucket, and newer than all its versions
         fs.write(probe, b"")
         fs.remove(probe)
-        age_s = fs.cluster_settings().history_age_s
-        fs.cluster_configure({"history_age_s": 0})
+        age_s = fs.admin.cluster.settings().history_age_s
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         try:
             wait_until("the history is pruned", lambda: not _has_history(fs, probe))
         finally:
-            fs.cluster_configure({"history_age_s": age_s})
+            fs.admin.cluster.set_settings({"history_age_s": age_s})
         for path in PATHS:
             for version in model.listed_versions(path):
                 _check_version(interfaces, model, path, version)
@@ -149,7 +149,7 @@ class PruneHistory(Operation):
 
 def _has_history(fs: Client, path: str) -> bool:
     try:
-        return bool(fs.history(path).versions)
+        return bool(fs.history.list(path).versions)
     except NotFound:
         return False
 
@@ -174,7 +174,7 @@ class OverwriteOnce(DataOperation):
         started = time.monotonic()
         interfaces[self.via].write(self.path, self.data)
         is_slow = time.monotonic() - started >= _BACKGROUND_SAVE_S
-        history = library.fs.history(library.absolute(self.path)).versions
+        history = library.fs.history.list(library.absolute(self.path)).versions
         sizes = {past.contents_revision: past.size for past in history if past.contents_revision > before}
         if len(sizes) != 1 and not is_slow:
             raise Difference("wrong versions", f"one overwrite of {self.path} made these revisions and sizes: {sizes}")

@@ -21,33 +21,33 @@ def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: 
     with cluster.client() as client:
         for name in ("app/1.log", "index"):
             client.write(f"/logs/{name}", b"12345", parents=True)
-        assert raftfs("rule", "set", "/logs", "--prefix", "app/", "--expire", "1s").code == 0
-        assert raftfs("rule", "set", "/logs", "--history", "36h", "--keep", "2", "--larger-than", "1M").code == 0
+        assert raftfs("lifecycle", "set", "/logs", "--prefix", "app/", "--expire", "1s").code == 0
+        assert raftfs("lifecycle", "set", "/logs", "--history", "36h", "--keep", "2", "--larger-than", "1M").code == 0
         while client.exists("/logs/app") or client.admin.lifecycle.show("/logs").last_pass is None:
             time.sleep(0.1)
         assert client.exists("/logs/index")
-    listed = raftfs("rule", "list", "/logs/app").out.splitlines()
+    listed = raftfs("lifecycle", "list", "/logs/app").out.splitlines()
     assert [line.split() for line in listed[1:3]] == [
         ["/logs", "app/", "app/*", "1s", "default"],
         ["/logs", "all", "*", ">1.0", "MiB", "never", "36h,", "keep", "2"],
     ]
     assert listed[-1].startswith("/logs: the last pass, at ")
-    assert "1 file (5 B)" in raftfs("rule", "set", "/logs", "--expire", "1s", "--dry-run").out
-    assert raftfs("rule", "remove", "/logs", "--dry-run").out.count("Would remove") == 2
-    assert raftfs("rule", "remove", "/logs", "--id", "app/").code == 0
-    (directory,) = json.loads(raftfs("rule", "list", "--json").out)["directories"]
+    assert "1 file (5 B)" in raftfs("lifecycle", "set", "/logs", "--expire", "1s", "--dry-run").out
+    assert raftfs("lifecycle", "remove", "/logs", "--dry-run").out.count("Would remove") == 2
+    assert raftfs("lifecycle", "remove", "/logs", "--id", "app/").code == 0
+    (directory,) = json.loads(raftfs("lifecycle", "list", "--json").out)["directories"]
     assert [(rule["id"], rule["expire_s"]) for rule in directory["rules"]] == [("all", None)]
-    assert raftfs("rule", "remove", "/logs").code == 0
-    assert raftfs("rule", "remove", "/logs").code == 3
+    assert raftfs("lifecycle", "remove", "/logs").code == 0
+    assert raftfs("lifecycle", "remove", "/logs").code == 3
 
 
 def test_changing_an_age_does_not_drop_the_filter(raftfs: Raftfs) -> None:
     assert raftfs("mkdir", "/mixed").code == 0
-    change = ("rule", "set", "/mixed", "--id", "tmp", "--expire")
+    change = ("lifecycle", "set", "/mixed", "--id", "tmp", "--expire")
     assert raftfs(*change, "1d", "--prefix", "tmp/").code == 0
     assert "has another filter (tmp/*)" in raftfs(*change, "2d").err
     assert raftfs(*change, "90min", "--prefix", "tmp/").out.split()[-3:] == ["tmp/*", "90min", "default"]
-    assert raftfs("rule", "remove", "/mixed").code == 0
+    assert raftfs("lifecycle", "remove", "/mixed").code == 0
 
 
 async def test_list_counts_what_is_overdue(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -55,19 +55,19 @@ async def test_list_counts_what_is_overdue(tmp_path: Path, capfd: pytest.Capture
         for command in (CommitFile("/a", 2, data=b"12"), SetLifecycle("/", [LifecycleRule("r", expire_s=1000)])):
             entry = encode(Envelope(command, int(time.time() - 1800) * 1000))
             await cluster.nodes["n1"].consensus.propose(entry, timeout_s=60)
-        assert await asyncio.to_thread(run, ["--endpoint", cluster.urls[0], "rule", "list"]) == 0
+        assert await asyncio.to_thread(run, ["--endpoint", cluster.urls[0], "lifecycle", "list"]) == 0
     assert re.search(r"OVERDUE by 0:\d\d:\d\d, with 1 file \(2 B\) and 0 old", capfd.readouterr().out)
 
 
 def test_enable_enables_the_named_rules_or_all(cluster: LocalCluster, raftfs: Raftfs) -> None:
     with cluster.client() as client:
         client.mkdir("/restored")
-        assert raftfs("rule", "enable", "/restored").code == 3
+        assert raftfs("lifecycle", "enable", "/restored").code == 3
         client.admin.lifecycle.set(
             "/restored", [lifecycle.LifecycleRule(id=name, enabled=False, expire_s=3600) for name in "ab"]
         )
         for ids, code, expected in ((["a", "typo"], 3, [False, False]), (["b"], 0, [False, True]), ([], 0, [True] * 2)):
-            assert raftfs("rule", "enable", "/restored", *ids).code == code
+            assert raftfs("lifecycle", "enable", "/restored", *ids).code == code
             assert [rule.enabled for rule in client.admin.lifecycle.show("/restored").rules] == expected
         client.admin.lifecycle.set("/restored", [])
 
@@ -86,9 +86,9 @@ def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
         (("/", "--history", "90d"), "history_age_s=7776000"),
         (("/typo", "--expire", "7d"), "does not exist"),
     ):
-        done = raftfs("rule", "set", *words)
+        done = raftfs("lifecycle", "set", *words)
         assert (bool(done.code), hint in done.err) == (True, True), done
-    assert raftfs("rule", "list").out == ""
+    assert raftfs("lifecycle", "list").out == ""
 
 
 def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster, raftfs: Raftfs) -> None:
@@ -97,23 +97,23 @@ def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster,
         for path in directories:
             client.mkdir(path, parents=True)
             client.admin.lifecycle.set(path, [lifecycle.LifecycleRule(id="all", expire_at_ms=0)])
-        assert json.loads(raftfs("rule", "pause", "/paused", "--json").out) == {"paused": directories}
+        assert json.loads(raftfs("lifecycle", "pause", "/paused", "--json").out) == {"paused": directories}
         client.write("/paused/b/due", b"12345")
 
-        listed = raftfs("rule", "list", "/paused/b").out.splitlines()
+        listed = raftfs("lifecycle", "list", "/paused/b").out.splitlines()
         assert listed[1].split()[:3] == ["/paused/b", "all", "(paused)"]
         assert listed[-1].startswith("/paused/b: PAUSED")
         assert "the lifecycle rules of /paused/a are paused" in raftfs("doctor").out
-        assert "would now delete 1 file (5 B)" in raftfs("rule", "resume", "/paused/b", "--dry-run").out
-        assert raftfs("rule", "resume", "/pasued").code == 3
-        assert raftfs("rule", "resume", "").code == 2
-        assert raftfs("rule", "resume", "/paused/a").out.count("Resumed") == 2
+        assert "would now delete 1 file (5 B)" in raftfs("lifecycle", "resume", "/paused/b", "--dry-run").out
+        assert raftfs("lifecycle", "resume", "/pasued").code == 3
+        assert raftfs("lifecycle", "resume", "").code == 2
+        assert raftfs("lifecycle", "resume", "/paused/a").out.count("Resumed") == 2
         assert [client.admin.lifecycle.show(path).paused for path in directories] == [False, False, True]
 
-        assert raftfs("rule", "resume").out == "Resumed the rules of /paused/b\n"
-        assert raftfs("rule", "resume").out == "No lifecycle rules are paused at or below /\n"
+        assert raftfs("lifecycle", "resume").out == "Resumed the rules of /paused/b\n"
+        assert raftfs("lifecycle", "resume").out == "No lifecycle rules are paused at or below /\n"
 
         client.admin.lifecycle.pause("/paused/a")
-        assert raftfs("rule", "enable", "/paused/a").code == 0
+        assert raftfs("lifecycle", "enable", "/paused/a").code == 0
         assert not client.admin.lifecycle.show("/paused/a").paused
         client.remove("/paused", recursive=True)

@@ -9,8 +9,8 @@ import typer
 from raftfs import limits
 from raftfs.common.wording import plural
 from raftfs.errors import NotFound
-from raftfs_cli.commands.admin.follow.arguments import Action, Options
-from raftfs_cli.commands.admin.follow.reports import describe_lag, describe_lag_report, show_standby_state
+from raftfs_cli.commands.admin.replicate.arguments import Action, Options
+from raftfs_cli.commands.admin.replicate.reports import describe_lag, describe_lag_report, show_standby_state
 from raftfs_cli.terminal import exit_codes, output
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.copying import replication as following

@@ -14,10 +14,10 @@ from raftfs.common.amounts import parse_size
 from raftfs.errors import InvalidRequest
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.admin.follow.arguments import Action, Options, TargetConnection
-from raftfs_cli.commands.admin.follow.bucket import require_bucket_support, run_bucket_replication_action
-from raftfs_cli.commands.admin.follow.reports import describe_lag_report
-from raftfs_cli.commands.admin.follow.standby import SourceAndStandby
+from raftfs_cli.commands.admin.replicate.arguments import Action, Options, TargetConnection
+from raftfs_cli.commands.admin.replicate.bucket import require_bucket_support, run_bucket_replication_action
+from raftfs_cli.commands.admin.replicate.reports import describe_lag_report
+from raftfs_cli.commands.admin.replicate.standby import SourceAndStandby
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.journald import StderrHandler
 lazy from raftfs.client import AsyncClient

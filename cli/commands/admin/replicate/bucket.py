@@ -6,8 +6,8 @@ from typing import Any
 import typer
 
 from raftfs.errors import NotFound
-from raftfs_cli.commands.admin.follow.arguments import Action, Options, TargetConnection
-from raftfs_cli.commands.admin.follow.reports import describe_lag, show_standby_state
+from raftfs_cli.commands.admin.replicate.arguments import Action, Options, TargetConnection
+from raftfs_cli.commands.admin.replicate.reports import describe_lag, show_standby_state
 from raftfs_cli.terminal import exit_codes
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.copying.replication import forget_target, measure_lag

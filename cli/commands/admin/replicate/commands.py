@@ -6,8 +6,8 @@ import typer
 
 from raftfs import limits
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.commands.admin.follow.actions import perform_action
-from raftfs_cli.commands.admin.follow.arguments import (
+from raftfs_cli.commands.admin.replicate.actions import perform_action
+from raftfs_cli.commands.admin.replicate.arguments import (
     NO_CREDENTIALS,
     ChangePaths,
     Compare,

@@ -131,7 +131,7 @@ def enable_rules(
     async def work(client: AsyncClient) -> Lifecycle:
         enabled = await _set_enabled(client, path, ids, enabled=True)
         names_all = not ids or set(ids) == {one.id for one in enabled.rules}
-        if enabled.paused and names_all:  # scripts for earlier releases run this command after a restore
+        if enabled.paused and names_all:
             return await client.admin.lifecycle.resume(path)
         return enabled
 
