@@ -196,12 +196,16 @@ def run_shell(
     if not sys.stdin.isatty():
         text_files.set_detected_encoding(sys.stdin)
         return Shell(run, read_piped_line, commands, endpoints, options, aliases).run_session("")
-    shell = Shell(run, read_terminal_line, commands, endpoints, options, aliases)
     if sys.platform == "win32":
         output.say("HELP lists the commands, QUIT exits.")
-        return shell.run_session(PROMPT)
+        return Shell(run, read_terminal_line, commands, endpoints, options, aliases).run_session(PROMPT)
     from raftfs_cli import prompt  # importing readline immediately writes to some terminals
 
+    def read_edited_line(question: str) -> str | None:
+        with prompt.ending_on_hangup():
+            return read_terminal_line(question)
+
+    shell = Shell(run, read_edited_line, commands, endpoints, options, aliases)
     output.say("HELP lists the commands, QUIT exits, and TAB completes names.")
     with prompt.enable_line_editing(shell.command_names, shell.activate_session_endpoints):
         return shell.run_session(PROMPT)

@@ -3,6 +3,7 @@
 import os
 import pty
 import select
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -77,6 +78,26 @@ def test_tab_completes_commands_and_paths(url: str, tmp_path: Path) -> None:
         terminal.enter("cat /prompt-d\tgr\t", "the contents")
         terminal.enter("sta\t/prompt-directory", "directory")
         terminal.enter(f"cat /prompt-directory/größetxt{LEFT * 3}.", "the contents")
+
+
+def test_shell_ends_with_its_terminal_and_keeps_the_history(url: str, tmp_path: Path) -> None:
+    ours, theirs = pty.openpty()
+    variables = {"TERM": "xterm", "XDG_STATE_HOME": str(tmp_path), "RAFTFS_ENDPOINTS": url}
+    command = ["setsid", "--ctty", *raftfs_command(), "shell"]
+    process = subprocess.Popen(
+        command, stdin=theirs, stdout=theirs, stderr=theirs, env=raftfs_environment() | variables
+    )
+    os.close(theirs)
+    try:
+        with open(ours, "rb", buffering=0):  # closing it hangs up, as a lost SSH connection does
+            terminal = Terminal(ours)
+            terminal.expect(PROMPT)
+            terminal.enter("ls /prompt-directory", ".txt")
+        assert process.wait(30) == -signal.SIGHUP
+    finally:
+        process.kill()
+        process.wait()
+    assert "prompt-directory" in (tmp_path / "raftfs/shell_history").read_text()
 
 
 def test_history_is_kept_between_sessions(url: str, tmp_path: Path) -> None:

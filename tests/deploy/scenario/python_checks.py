@@ -34,7 +34,8 @@ def check_host_cas(machine: FleetMachine, raftfs: str, ca: str) -> None:
 
 
 def check_line_editing(fleet: Fleet, machine: FleetMachine, raftfs: str, ca: str) -> None:
-    """On a terminal, ``raftfs shell`` starts without a warning, moves the cursor, and completes a path."""
+    """On a terminal, ``raftfs shell`` starts without a warning, moves the cursor, and completes a path. It
+    ends when the SSH connection is lost."""
     raftfs = f"{raftfs} --ca {ca}"
     machine.run(f"echo edited and completed | {raftfs} put - /line-editing.txt")
     shell = shlex.quote(f"TERM=xterm-256color {raftfs} shell")
@@ -49,6 +50,9 @@ def check_line_editing(fleet: Fleet, machine: FleetMachine, raftfs: str, ca: str
             _type(session, "\r", until="edited and completed")
         finally:
             session.kill()
+    is_running = "pgrep --full '[r]aftfs .* shell$'"
+    if machine.run(f"timeout 30 sh -c {shlex.quote(f'while {is_running}; do sleep 1; done')}", check=False).returncode:
+        raise CheckFailed("the shell has outlived its terminal")
     machine.run(f"{raftfs} rm /line-editing.txt")
 
 
