@@ -106,7 +106,7 @@ lazy from raftfs.models.buckets import (
     PublicAccessBlock,
 )
 lazy from raftfs.models.lifecycle import Lifecycle, LifecyclePass, LifecyclePreview, LifecycleRule
-lazy from raftfs.models.monitoring import MemberUsage
+lazy from raftfs.models.monitoring import BucketHistory, DiskUse, MemberUsage
 lazy from raftfs.models.object_lock import LockedVersion, LockedVersionList, ObjectLockConfig
 lazy from raftfs.models.sign_in import (
     Binding,
@@ -141,6 +141,7 @@ __all__ = [
     "Bookmark",
     "BothSummary",
     "Bucket",
+    "BucketHistory",
     "CertificateReport",
     "Change",
     "ChangeList",
@@ -153,6 +154,7 @@ __all__ = [
     "Damage",
     "DeviceAuthorization",
     "DiskReport",
+    "DiskUse",
     "Entry",
     "EntryList",
     "EntryType",

@@ -4,10 +4,12 @@ import inspect
 import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Any, Literal, get_args, get_origin
 
 import raftfs
 from docs import references
+from docs.references.clients import namespaces
 from docs.references.limits import format_limit
 from docs.references.python import attributes
 from raftfs import config, limits
@@ -105,8 +107,9 @@ def types_in_annotation(annotation: Any) -> Iterator[Any]:
 
 def types_in_signatures(client: type) -> Iterator[Any]:
     """Yield the types of the arguments and results of a client's public methods."""
-    for name, call in inspect.getmembers(client, callable):
-        if name.startswith("_") or not hasattr(raftfs.Client, name):
+    owners = [client, *(attrgetter(path)(client) for path in namespaces())]
+    for name, call in chain.from_iterable(inspect.getmembers(owner, inspect.isfunction) for owner in owners):
+        if name.startswith("_"):
             continue
         signature = inspect.signature(call, eval_str=True)
         for annotation in [signature.return_annotation, *(each.annotation for each in signature.parameters.values())]:

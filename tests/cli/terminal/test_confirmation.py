@@ -54,8 +54,8 @@ def test_only_harmful_changes_ask(raftfs: Raftfs, history_age_s: Callable[[], in
         "cluster settings history_age_s=",
         "cluster settings history_versions=1",
         "cluster settings snapshot_keep_s=1d",
-        "rule set /worm --history 1h",
-        "rule set /worm --keep 1",
+        "lifecycle set /worm --history 1h",
+        "lifecycle set /worm --keep 1",
         "retention set /worm/file governance 6m",
         "snapshot create short --expires 6m",
     ):
@@ -66,7 +66,7 @@ def test_only_harmful_changes_ask(raftfs: Raftfs, history_age_s: Callable[[], in
     for command in (
         "cluster settings history_age_s=7mo session_s=30m",
         "cluster settings history_versions=1 --yes",
-        "rule set /worm --expire 7d",
+        "lifecycle set /worm --expire 7d",
         "retention set /worm/file governance 1h30m",
         "snapshot create long --expires 6mo",
     ):

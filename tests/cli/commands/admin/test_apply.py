@@ -269,11 +269,15 @@ async def test_concurrent_runs_are_safe(cluster: LocalCluster, fs: Client, home:
 def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("secret").write_text("from a file\n")
     monkeypatch.setattr("sys.stdin", io.StringIO("from a pipe\n"))
-    sources = {"from a file": "--file=secret", "from a pipe": "--file=-", SECRET: "--secret-env=APP_SECRET"}
+    sources = {
+        "from a file": "--secret-from=secret",
+        "from a pipe": "--secret-from=-",
+        SECRET: "--secret-env=APP_SECRET",
+    }
     for secret, option in sources.items():
         assert raftfs("token", "create", "chosen", "--s3", "--replace", option).out == "created S3 key chosen\n"
         assert fs.admin.tokens.s3_secret("chosen") == secret
-    for option in ("--file=missing", "--secret-env=MISSING"):
+    for option in ("--secret-from=missing", "--secret-env=MISSING"):
         assert raftfs("token", "create", "other", "--s3", option).code == exit_codes.USAGE
 
 

@@ -144,7 +144,6 @@ def test_copies_between_connections(run: Run, staging: LocalCluster) -> None:
         "diff back.html prod:/site/page.html",
         "share create prod:/site",
         "history list prod:/site/page.html",
-        "history prod:/site/page.html",
     ):
         assert run(line).code == 0, line
     assert run("cp -n prod:/name staging:/name").code == exit_codes.CONFLICT
