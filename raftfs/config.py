@@ -35,6 +35,11 @@ from raftfs.errors import InvalidRequest
 from raftfs.models.validation import match_case_of_choices, wrong_fields
 lazy from raftfs.common import encryption
 
+CHUNK_GRACE_S_DEFAULT: Final = 600.0
+COLLECT_PERIOD_S_DEFAULT: Final = 60.0
+BACKFILL_MB_PER_S_DEFAULT: Final = 100.0
+CHUNK_MEMORY_BYTES_DEFAULT: Final = 64 * 1024 * 1024  # in memory, for chunks that only other members store
+
 LogLevel = Annotated[
     str,
     BeforeValidator(lambda value: value.upper() if isinstance(value, str) else value),
@@ -360,18 +365,18 @@ class NodeConfig(PublicConfig):
     """Raft heartbeat and election timing."""
     request_deadline_s: _Deadline = limits.REQUEST_DEADLINE_S_DEFAULT
     """Timeout for requests that do not set their own deadline."""
-    chunk_grace_s: Annotated[float, Field(gt=0)] = limits.CHUNK_GRACE_S_DEFAULT
+    chunk_grace_s: Annotated[float, Field(gt=0)] = CHUNK_GRACE_S_DEFAULT
     """Grace period before an unreferenced chunk is deleted. The longest value among the members applies to the whole
     cluster."""
     upload_expiry_s: Annotated[float, Field(gt=0)] = limits.UPLOAD_EXPIRY_S_DEFAULT
     """An unfinished upload is deleted after it has received no data for this long."""
-    collect_period_s: Annotated[float, Field(gt=0)] = limits.COLLECT_PERIOD_S_DEFAULT
+    collect_period_s: Annotated[float, Field(gt=0)] = COLLECT_PERIOD_S_DEFAULT
     """Interval between garbage collection runs, which delete unreferenced chunks."""
     backfill_period_s: Annotated[float, Field(gt=0)] = limits.BACKFILL_PERIOD_S_DEFAULT
     """Interval between checks for chunks that are missing on this node."""
-    backfill_mb_per_s: Annotated[float, Field(gt=0)] = limits.BACKFILL_MB_PER_S_DEFAULT
+    backfill_mb_per_s: Annotated[float, Field(gt=0)] = BACKFILL_MB_PER_S_DEFAULT
     """Throughput limit for fetching missing chunks in the background, in MB/s."""
-    chunk_memory_bytes: Annotated[int, Field(ge=0)] = limits.CHUNK_MEMORY_BYTES_DEFAULT
+    chunk_memory_bytes: Annotated[int, Field(ge=0)] = CHUNK_MEMORY_BYTES_DEFAULT
     """Size of the memory cache for chunks that were read from other members and are not stored on this node."""
     scrub_mb_per_s: Annotated[float, Field(gt=0)] = limits.SCRUB_MB_PER_S_DEFAULT
     """Throughput limit for scrubbing (reading all data to detect corruption), in MB/s."""

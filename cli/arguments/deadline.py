@@ -1,10 +1,12 @@
 """The deadline for commands that wait for background work in the cluster, such as a new member catching up."""
 
 import asyncio
+from typing import Final
 
-from raftfs import limits
 from raftfs.errors import DeadlineExceeded
 from raftfs_cli.arguments import connection
+
+WAIT_STILL_S_MAX: Final = 3600.0  # a command that waits for members gives up after this time without progress
 
 
 class WaitDeadline:
@@ -26,7 +28,7 @@ class WaitDeadline:
         if progress != self._last_progress:
             self._last_progress, self._last_progress_s = progress, now_s
         if self._timeout_s is None:
-            left_s, over = self._last_progress_s + limits.WAIT_STILL_S_MAX - now_s, "no progress for an hour"
+            left_s, over = self._last_progress_s + WAIT_STILL_S_MAX - now_s, "no progress for an hour"
         else:
             left_s, over = self._start_s + self._timeout_s - now_s, f"timed out after {self._timeout_s:g} s (--timeout)"
         if left_s <= 0:

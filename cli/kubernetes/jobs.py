@@ -6,13 +6,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, DeadlineExceeded, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.interfaces.csi.kubernetes import Kubernetes, KubernetesError
 from raftfs.models import ClusterStatus
 from raftfs_cli.kubernetes import chart_tokens
 from raftfs_cli.provisioning.reconciler import TEMPORARY_ERRORS
+
+KUBERNETES_RETRY_S: Final = 1.0  # between the attempts of the chart's setup Job
 
 Report = Callable[[str], None]
 
@@ -67,7 +68,7 @@ async def retry_while_unavailable[T](step: Callable[[], Awaitable[T]], report: R
             if 400 <= error.status < 500 and error.status != 429:
                 raise RaftfsError(str(error)) from None
             report(f"waiting: {error}")
-        await asyncio.sleep(limits.KUBERNETES_RETRY_S)
+        await asyncio.sleep(KUBERNETES_RETRY_S)
 
 
 async def check_upgrade(

@@ -3,12 +3,14 @@
 import socket
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 from urllib.parse import urlsplit
 
-from raftfs import limits
 from raftfs.common.net import certificates
 from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.errors import Conflict
+
+KUBERNETES_CONNECT_S: Final = 5.0  # an upgrade check without credentials waits this long for each member's port
 
 
 def validate_configs(node_config: Path | None, node_id: str, frontend_config: Path | None) -> None:
@@ -38,7 +40,7 @@ def require_first_installation(endpoints: Sequence[str]) -> str:
     for endpoint in endpoints:
         url = urlsplit(endpoint)
         try:
-            socket.create_connection((url.hostname, url.port or 443), limits.KUBERNETES_CONNECT_S).close()
+            socket.create_connection((url.hostname, url.port or 443), KUBERNETES_CONNECT_S).close()
         except OSError:
             continue
         raise Conflict(

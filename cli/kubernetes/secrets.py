@@ -8,11 +8,13 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from raftfs import limits
 from raftfs.common.disk.private_files import create_durably
 from raftfs.common.net import certificates, tokens
 from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
+
+CERTIFICATE_RENEWAL_DAYS: Final = 30  # `raftfs kubernetes secrets` renews a certificate that expires within this time
+CHART_MEMBERS_MAX: Final = 5
 
 _TOKENS: Final = ("admin", "backup", "csi", "prometheus", "s3", "webdav")
 _GATEWAYS: Final = ("frontend", "s3", "webdav")
@@ -81,7 +83,7 @@ def _validate(namespace: str, s3_keys: Sequence[str]) -> None:
 
 def _certificate_names(name: str, namespace: str, hosts: Sequence[str]) -> dict[str, list[str]]:
     """The members' certificate covers the largest cluster, so that growing needs no new one, and the witness."""
-    members = [f"{name}-{number}" for number in range(limits.CHART_MEMBERS_MAX)]
+    members = [f"{name}-{number}" for number in range(CHART_MEMBERS_MAX)]
     members.append(f"{name}-witness-0")
     if clashes := set(hosts) & set(members):
         raise ConfigError(f"--host: {min(clashes)} is the ID of a member, and would give the gateways full access")
@@ -99,7 +101,7 @@ def _ensure_certificate(
     path = folder / f"{subject}.crt"
     if path.exists():
         present = certificates.read(path)[0]
-        is_current = not is_new_ca and present.days_left() > limits.CERTIFICATE_RENEWAL_DAYS
+        is_current = not is_new_ca and present.days_left() > CERTIFICATE_RENEWAL_DAYS
         if is_current and set(names) <= set(present.names):
             return path
         names = [*present.names, *names]

@@ -12,6 +12,9 @@ from raftfs import limits
 from raftfs.common.workers import WORKERS_VARIABLE
 from raftfs.errors import ConfigError
 
+AUTOMATIC_WORKERS_MAX: Final = 8  # the default never exceeds this; the nodes are then the bottleneck
+AUTOMATIC_WORKER_BYTES: Final = 512 * 1024 * 1024  # nor one worker for this much of the memory limit
+
 _PROC_SELF: Final = Path("/proc/self")
 
 
@@ -36,7 +39,7 @@ def _automatic_worker_count() -> int:
 
 def worker_count_for(cpus: float, memory_bytes: float) -> int:
     """Leave half of the CPUs to the workers' hashing threads, the kernel, and a node on the same machine."""
-    affordable = min(cpus / 2, memory_bytes / limits.AUTOMATIC_WORKER_BYTES, limits.AUTOMATIC_WORKERS_MAX)
+    affordable = min(cpus / 2, memory_bytes / AUTOMATIC_WORKER_BYTES, AUTOMATIC_WORKERS_MAX)
     return max(1, int(affordable))
 
 

@@ -11,10 +11,9 @@ import time
 import tomllib
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlsplit
 
-from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.net.tls import client_context
 from raftfs.common.thread_pool import to_thread
@@ -23,9 +22,13 @@ from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs")
 
+CONFIG_CHANGE_WAIT_S: Final = 5.0  # a member with a changed configuration waits this long for the others to be ready
+CONFIG_CHANGE_POLL_S: Final = 1.0  # between its requests to them
+CONFIG_CHANGE_STABLE_S: Final = 20.0  # the first member restarts to adopt it once they have been ready for this long
+
 
 def keep_or_adopt(
-    given: Path, saved: Path, node_id: str | None, wait_s: float = limits.CONFIG_CHANGE_WAIT_S
+    given: Path, saved: Path, node_id: str | None, wait_s: float = CONFIG_CHANGE_WAIT_S
 ) -> NodeConfig | None:
     """Return the saved configuration if the member must keep it for now. Otherwise save ``given``, and return None.
 
@@ -43,7 +46,7 @@ def keep_or_adopt(
     return None
 
 
-async def wait_until_safe_to_restart(kept: NodeConfig, stable_s: float = limits.CONFIG_CHANGE_STABLE_S) -> None:
+async def wait_until_safe_to_restart(kept: NodeConfig, stable_s: float = CONFIG_CHANGE_STABLE_S) -> None:
     """Return once all other members have been ready for so long that no rollout can be in progress. Each member waits
     for a different multiple of ``stable_s``, so that no two restart together."""
     needed_s = stable_s * (kept.members.index(kept.me) + 1)
@@ -56,7 +59,7 @@ async def wait_until_safe_to_restart(kept: NodeConfig, stable_s: float = limits.
                 ready_since_s = time.monotonic()
             if time.monotonic() - ready_since_s >= needed_s:
                 return
-        await asyncio.sleep(limits.CONFIG_CHANGE_POLL_S)
+        await asyncio.sleep(CONFIG_CHANGE_POLL_S)
 
 
 def _load_if_different(given: Path, saved: Path, node_id: str | None) -> NodeConfig | None:
@@ -87,7 +90,7 @@ def _wait_for_others(config: NodeConfig, wait_s: float) -> bool:
     while not _are_others_ready(config):
         if time.monotonic() >= deadline:
             return False
-        time.sleep(limits.CONFIG_CHANGE_POLL_S)
+        time.sleep(CONFIG_CHANGE_POLL_S)
     return True
 
 
@@ -98,7 +101,7 @@ def _are_others_ready(config: NodeConfig) -> bool:
 def _is_ready(url: str, config: NodeConfig) -> bool:
     """Send the request of the chart's readiness probe."""
     address = urlsplit(url).netloc
-    timeout_s = limits.CONFIG_CHANGE_WAIT_S
+    timeout_s = CONFIG_CHANGE_WAIT_S
     try:
         if (tls := config.client_tls) is None:
             connection = http.client.HTTPConnection(address, timeout=timeout_s)

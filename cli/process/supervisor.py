@@ -18,7 +18,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NoReturn
 
-from raftfs import limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.workers import Worker, WorkerGroup
 from raftfs.common.workers.group import running_as
@@ -26,6 +25,12 @@ from raftfs.errors import RaftfsError
 from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs.workers")
+
+WORKER_FROZEN_S: Final = 30.0  # a worker that sends no heartbeat for this long is killed
+WORKER_STOP_S_MAX: Final = 12.0  # so is one that takes longer to stop; its responses may take 10 s
+WORKER_BACKOFF_S_MIN: Final = 0.25  # before the second restart in a row; doubled each time
+WORKER_BACKOFF_S_MAX: Final = 8.0
+WORKERS_DOWN_S_MAX: Final = 30.0  # a server exits if none of its workers runs for this long
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD, signal.SIGCONT)
 _TICK_S: Final = 0.25
@@ -56,12 +61,11 @@ class Supervisor:
         self._work = work
         self._watches_stdin = exit_with_stdin
         self._manager = SystemdNotifier()
-        self._frozen_s = self._manager.watchdog_s or limits.WORKER_FROZEN_S
+        self._frozen_s = self._manager.watchdog_s or WORKER_FROZEN_S
         self._processes: dict[int, _Process] = {}  # by worker number
         self._start_at_s = {0: 0.0}  # the first worker starts alone, so that a startup error is printed only once
         self._backoffs = [
-            Backoff(limits.WORKER_BACKOFF_S_MIN, limits.WORKER_BACKOFF_S_MAX, first_at_once=True)
-            for _ in range(group.count)
+            Backoff(WORKER_BACKOFF_S_MIN, WORKER_BACKOFF_S_MAX, first_at_once=True) for _ in range(group.count)
         ]
         self._signal_reader, self._signal_writer = socket.socketpair()
         self._lifeline_reader, self._lifeline_writer = os.pipe()
@@ -154,7 +158,7 @@ class Supervisor:
     def _stop(self) -> None:
         if self._stop_by_s is not None:
             return
-        self._stop_by_s = self._now_s + limits.WORKER_STOP_S_MAX
+        self._stop_by_s = self._now_s + WORKER_STOP_S_MAX
         self._manager.notify_stopping()
         for sock in self._group.sockets:
             sock.close()  # otherwise new connections would be queued instead of refused
@@ -180,8 +184,8 @@ class Supervisor:
             self._manager.notify_ready()
         if ready or not self._is_ready:
             self._served_s = self._now_s
-        elif self._now_s - self._served_s > limits.WORKERS_DOWN_S_MAX:
-            self._fail(f"no worker could be started for {limits.WORKERS_DOWN_S_MAX:g} s; see the log above")
+        elif self._now_s - self._served_s > WORKERS_DOWN_S_MAX:
+            self._fail(f"no worker could be started for {WORKERS_DOWN_S_MAX:g} s; see the log above")
             return
         if self._is_ready:
             status = next((process.status for process in ready if process.status), "starting")
@@ -262,7 +266,7 @@ class Supervisor:
             self._exit_code = code
             self._stop()
             return
-        if self._now_s - process.started_s > limits.WORKER_BACKOFF_S_MAX:
+        if self._now_s - process.started_s > WORKER_BACKOFF_S_MAX:
             self._backoffs[number].reset()
         reason = f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
         self._restart_or_fail(number, f"worker {number} (pid {process.pid}) {reason}")
@@ -282,7 +286,7 @@ class Supervisor:
             elif process.is_ready:
                 deadline_s = process.heard_s + self._frozen_s
             else:
-                deadline_s = process.started_s + limits.WORKER_FROZEN_S
+                deadline_s = process.started_s + WORKER_FROZEN_S
             if self._now_s > deadline_s and not process.is_killed:
                 log.error("worker %d (pid %d) does not respond: killing it", number, process.pid)
                 process.is_killed = True

@@ -26,6 +26,9 @@ from raftfs.common.net.tokens import absolute_token_reference, read_jwt, read_to
 from raftfs.common.redaction import RedactedDict, Secret, redact
 from raftfs.errors import ConfigError, InvalidRequest
 
+CLIENT_ATTEMPT_S_DEFAULT: Final = 10.0  # an attempt that neither sends nor receives for this long is aborted
+CLIENT_CONNECT_S_DEFAULT: Final = 3.0
+
 StrPath: TypeAlias = str | os.PathLike[str]
 
 
@@ -49,8 +52,8 @@ class Options:
 
     endpoints: tuple[str, ...]
     deadline_s: float = limits.CLIENT_DEADLINE_S_DEFAULT
-    attempt_s: float = limits.CLIENT_ATTEMPT_S_DEFAULT
-    connect_s: float = limits.CLIENT_CONNECT_S_DEFAULT
+    attempt_s: float = CLIENT_ATTEMPT_S_DEFAULT
+    connect_s: float = CLIENT_CONNECT_S_DEFAULT
     ca: str | None = None
     cert: str | None = None
     key: str | None = None
@@ -90,8 +93,8 @@ class Configured:
         endpoints: str | Iterable[str] | None = None,
         *,
         deadline_s: float = _DEADLINE_S_DEFAULT,
-        attempt_s: float = limits.CLIENT_ATTEMPT_S_DEFAULT,
-        connect_s: float = limits.CLIENT_CONNECT_S_DEFAULT,
+        attempt_s: float = CLIENT_ATTEMPT_S_DEFAULT,
+        connect_s: float = CLIENT_CONNECT_S_DEFAULT,
         ca: StrPath | None = None,
         cert: StrPath | None = None,
         key: StrPath | None = None,

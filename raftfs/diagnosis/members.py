@@ -4,12 +4,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from raftfs import limits
 from raftfs.common.wording import plural
 from raftfs.diagnosis.advice import MTU_ADVICE
 from raftfs.diagnosis.legacy import lacks_only_new_chunks
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.models import ClusterStatus
+
+DOCTOR_LAG_ENTRIES_MAX: Final = 1000
 
 _LEARNER: Final = ProblemTemplate(
     "warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress"
@@ -116,7 +117,7 @@ def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: i
                 "is rejoining, and does not vote until it has recovered its data from the other members: "
                 f"{member.rejoining}",
             )
-        elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
+        elif member.lag is not None and member.lag > DOCTOR_LAG_ENTRIES_MAX:
             transfer = f", and is fetching a state snapshot: {member.state_transfer}" if member.state_transfer else ""
             yield _LAGGING.make_problem(member.id, f"is {member.lag} log entries behind{transfer}")
         if member.erasure_blocked:

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from typing import Final
 
-from raftfs import limits
 from raftfs.diagnosis.certificates import find_certificate_problems
 from raftfs.diagnosis.disks import find_disk_problems
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.models import NodeReport
+
+DOCTOR_FSYNC_MS_MAX: Final = 100  # every write waits for an fsync on a majority of the members
 
 _REDUNDANT_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
 """Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
@@ -52,7 +53,7 @@ def find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
         )
     if report.slow_leader_notice:
         yield _SLOW_FSYNC.make_problem(probe.id, report.slow_leader_notice)
-    elif report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
+    elif report.fsync_ms is not None and report.fsync_ms > DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:

@@ -42,6 +42,9 @@ from raftfs.diagnosis.results import Diagnosis, HealthProblem, MemberProbe, Prob
 from raftfs.diagnosis.sign_in import find_sign_in_problems
 from raftfs.models import ClusterStatus
 
+DOCTOR_LOOK_PAUSE_S: Final = 1.0
+DOCTOR_CHUNKS_S_MAX: Final = 20.0  # a member scans for missing chunks every few seconds, and then fetches them
+
 _TRANSIENT_KINDS: Final = frozenset(
     {"member", "endpoint", "peer", "leader", "quorum", "lag", "chunks", "slots", "ready", "states", "unchecked"}
 )
@@ -80,10 +83,10 @@ async def diagnose_cluster(
         transient, elapsed_s = {one.about for one in found.findings} & _TRANSIENT_KINDS, time.monotonic() - start
         if _has_unchecked_chunks(found, goal):  # no finding, but they may turn out to be missing
             transient.add("chunks")
-        fetching = transient == {"chunks"} and elapsed_s < limits.DOCTOR_CHUNKS_S_MAX
+        fetching = transient == {"chunks"} and elapsed_s < DOCTOR_CHUNKS_S_MAX
         if not transient or elapsed_s >= repeat_s or not (attempts < limits.DOCTOR_LOOKS_MAX or fetching):
             return await add_disk_usage(queries, found)
-        await asyncio.sleep(limits.DOCTOR_LOOK_PAUSE_S)
+        await asyncio.sleep(DOCTOR_LOOK_PAUSE_S)
 
 
 def _has_unchecked_chunks(found: Diagnosis, goal: int) -> bool:

@@ -1,6 +1,6 @@
 """Access tokens, their grants, and shares."""
 
-from typing import Annotated, Literal, Self
+from typing import Annotated, Final, Literal, Self
 
 from pydantic import Field, field_validator, model_validator
 
@@ -8,6 +8,8 @@ from raftfs import limits
 from raftfs.common import permissions
 from raftfs.errors import InvalidRequest
 from raftfs.models.base import _FileRevision, _Request, _Response, _Seconds
+
+SHARE_PASSWORD_CHARACTERS_MAX: Final = 200
 
 
 class Grant(_Request):
@@ -158,9 +160,7 @@ class ShareRequest(_Request):
     sha256: str | None = Field(default=None, pattern="^[0-9a-f]{64}$")
     public: bool = False
     expires_s: Annotated[float, Field(gt=0, le=limits.SHARE_S_MAX, allow_inf_nan=False)] | None = None
-    password: str | None = Field(
-        default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX, repr=False
-    )
+    password: str | None = Field(default=None, min_length=1, max_length=SHARE_PASSWORD_CHARACTERS_MAX, repr=False)
     revision: _FileRevision | None = None
     listing: bool | None = None
 

@@ -1,11 +1,13 @@
 """The JSON objects of lifecycle rules. The conventions of ``raftfs.models`` apply to them, too."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from pydantic import Field
 
 from raftfs import limits
 from raftfs.models.base import _Request, _Response, _Revision
+
+LIFECYCLE_DATE_MS_MAX: Final = 253_402_214_400_000  # the last day of the year 9999
 
 _AgeS = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX)]
 _Bytes = Annotated[int, Field(ge=0, le=limits.QUOTA_BYTES_MAX)]
@@ -32,7 +34,7 @@ class LifecycleRule(_Request):
     smaller_than: _Bytes | None = None
     tags: dict[str, str] = Field(default_factory=dict)
     expire_s: _AgeS | None = None
-    expire_at_ms: int | None = Field(default=None, ge=0, le=limits.LIFECYCLE_DATE_MS_MAX)
+    expire_at_ms: int | None = Field(default=None, ge=0, le=LIFECYCLE_DATE_MS_MAX)
     noncurrent_s: _AgeS | None = None
     noncurrent_keep: int = Field(default=0, ge=0, le=limits.HISTORY_VERSIONS_MAX)
     expire_delete_markers: bool | None = None

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from contextlib import suppress
-from typing import Self
+from typing import Final, Self
 
 from raftfs import limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
@@ -12,6 +12,8 @@ from raftfs.common.net.tls import Contexts
 from raftfs.errors import Unavailable
 
 log = logging.getLogger(__name__)
+
+LOADING_LISTEN_RETRY_S: Final = 1.0  # between the attempts of a loading node to bind the client port
 
 
 class LoadingServer:
@@ -48,7 +50,7 @@ class LoadingServer:
                     await self._stopping.wait()
             except OSError as error:  # the node reports this itself if the port is still in use after loading
                 log.debug("cannot respond to probes on %s yet: %s", self._address, error)
-                await self._wait_for_stop(limits.LOADING_LISTEN_RETRY_S)
+                await self._wait_for_stop(LOADING_LISTEN_RETRY_S)
 
     async def _wait_for_stop(self, timeout_s: float) -> None:
         with suppress(TimeoutError):

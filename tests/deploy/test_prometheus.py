@@ -20,7 +20,7 @@ from raftfs import AsyncClient
 from raftfs.common.net.certificates import issue, make_ca
 from raftfs.config import ClientTLS, MemberConfig, NodeConfig, PeerTLS
 from raftfs.copying.replication.lag import report_lag
-from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
+from raftfs.diagnosis.members import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.server.node import Node
 from raftfs.server.state.commands import SetPlacement

@@ -19,7 +19,7 @@ from raftfs.config_warnings import find_frontend_warnings, find_node_warnings
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin import kubernetes
 from raftfs_cli.commands.servers import node_and_frontend, s3, webdav
-from raftfs_cli.kubernetes.secrets import build_secrets
+from raftfs_cli.kubernetes.secrets import CHART_MEMBERS_MAX, build_secrets
 from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
 from tests.support.alert_rules import ALERTS_FILE, check_outage_alert
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
@@ -306,7 +306,7 @@ def test_schema_and_version_follow_the_program() -> None:
     assert keys(schema, "apply") == ApplyFile.model_fields.keys()
     assert keys(schema, "apply", "directories") == DirectorySpec.model_fields.keys()
     assert keys(schema, "apply", "keys") ^ KeySpec.model_fields.keys() == {"secretKeyRef", "secret_env", "secret_file"}
-    assert max(schema["properties"]["members"]["properties"]["replicas"]["enum"]) == limits.CHART_MEMBERS_MAX
+    assert max(schema["properties"]["members"]["properties"]["replicas"]["enum"]) == CHART_MEMBERS_MAX
     for component in (schema["properties"]["frontend"], schema["definitions"]["gateway"]):
         assert component["properties"]["workers"]["maximum"] == limits.WORKERS_MAX
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == raftfs.__version__

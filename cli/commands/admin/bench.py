@@ -11,7 +11,7 @@ import signal
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Final, Literal
 lazy from concurrent.futures import ProcessPoolExecutor
 lazy from multiprocessing import get_context
 
@@ -25,6 +25,13 @@ from raftfs_cli.arguments.amounts import size_parser, timeout_parser
 from raftfs_cli.arguments.connection import ConsistencyLevel
 from raftfs_cli.terminal import output
 lazy from raftfs.client import AsyncClient
+
+BENCH_FILE_BYTES_MAX: Final = 64 * 1024 * 1024
+BENCH_FILES_BYTES_MAX: Final = 256 * 1024 * 1024  # for all files together, unless each client has only one
+BENCH_FILES_MAX: Final = 16  # per client; fewer files leave fewer versions in the history
+BENCH_CLIENTS_MAX: Final = 1000
+BENCH_PROCESSES_MAX: Final = 64
+BENCH_S_MAX: Final = 600.0
 
 BenchOperation = Literal["put", "get"]
 _START_DELAY_S = 0.5  # lets all processes start at the same moment
@@ -64,24 +71,22 @@ def bench(
         int,
         typer.Option(
             metavar="SIZE",
-            parser=size_parser(1, limits.BENCH_FILE_BYTES_MAX),
+            parser=size_parser(1, BENCH_FILE_BYTES_MAX),
             help="File size, such as 4096 or 1M; at most 64M.",
         ),
     ] = 4096,
     clients: Annotated[
-        int, typer.Option("--clients", "-c", min=1, max=limits.BENCH_CLIENTS_MAX, help="Number of concurrent clients.")
+        int, typer.Option("--clients", "-c", min=1, max=BENCH_CLIENTS_MAX, help="Number of concurrent clients.")
     ] = 16,
     seconds: Annotated[
         float,
         typer.Option(
             metavar="DURATION",
-            parser=timeout_parser(0.1, limits.BENCH_S_MAX),
+            parser=timeout_parser(0.1, BENCH_S_MAX),
             help="Duration of each phase (write and read), at most 10min.",
         ),
     ] = 5.0,
-    processes: Annotated[
-        int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Number of client processes.")
-    ] = 1,
+    processes: Annotated[int, typer.Option(min=1, max=BENCH_PROCESSES_MAX, help="Number of client processes.")] = 1,
     consistency: Annotated[ConsistencyLevel, typer.Option(help="Consistency level of the reads.")] = "linearizable",
 ) -> None:
     """Measure the write and read throughput and latency of a cluster.
@@ -115,7 +120,7 @@ def bench(
 
 def _files_per_client(size: int, clients: int) -> int:
     """Return the number of files that each client overwrites in a loop. This bounds the data left in the history."""
-    return max(1, min(limits.BENCH_FILES_MAX, limits.BENCH_FILES_BYTES_MAX // (size * clients)))
+    return max(1, min(BENCH_FILES_MAX, BENCH_FILES_BYTES_MAX // (size * clients)))
 
 
 async def _remove_directory(client: AsyncClient, top: str) -> None:

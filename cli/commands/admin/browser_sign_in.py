@@ -15,11 +15,12 @@ from urllib.parse import parse_qsl
 
 from yarl import URL
 
-from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.errors import ConfigError, SignInFailed
 from raftfs.models.sign_in import Credential, ProviderDetails
 from raftfs_cli.terminal import output
+
+LOGIN_WAIT_S_MAX: Final = 600.0  # how long `raftfs login` waits for the browser's redirect
 
 _HOST: Final = "127.0.0.1"
 _RESPONSE: Final = "HTTP/1.1 {}\r\nContent-Type: text/plain\r\nCache-Control: no-store\r\nConnection: close\r\n\r\n{}\n"
@@ -104,7 +105,7 @@ async def _listen_for_redirect(port: int, state: str, start: Callable[[int], str
         raise ConfigError(f"cannot listen on {_HOST}:{port}: choose another --port, or use --no-browser") from None
     try:
         redirect_uri = start(server.sockets[0].getsockname()[1])
-        return redirect_uri, await asyncio.wait_for(redirected, limits.LOGIN_WAIT_S_MAX)
+        return redirect_uri, await asyncio.wait_for(redirected, LOGIN_WAIT_S_MAX)
     except TimeoutError:
         raise SignInFailed(
             "the browser did not return from the provider; if it runs on another machine, use --no-browser"

@@ -18,6 +18,9 @@ lazy from raftfs.server.offline.fsck import Report, as_json, examine
 lazy from raftfs.server.offline.fsck import repair as repair_all
 lazy from raftfs_cli.commands.admin.recover import resolve_data_dir
 
+FSCK_POLL_S: Final = 0.5
+FSCK_REPAIR_S_MAX: Final = 30.0  # how long the command waits for the repair of corrupt chunks
+
 _SCRUB_REQUESTS_MAX: Final = 5  # each makes the members that have finished read everything again
 
 
@@ -119,7 +122,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     """Have every member verify all its data, then allow a limited time for repairs."""
     deadline = WaitDeadline()
     last_line = ""
-    polls_left = round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
+    polls_left = round(FSCK_REPAIR_S_MAX / FSCK_POLL_S)
     scrub = _RequestedScrub(client)
     reports = await scrub.start()
     while any(report.running for report in reports) or (
@@ -128,7 +131,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
         polls_left -= not any(report.running for report in reports)
         awaited = ", ".join(report.id for report in reports if report.running or _is_scrub_result_provisional(report))
         read = [report.bytes for report in reports]
-        await deadline.sleep(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
+        await deadline.sleep(FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
         try:
             reports = await scrub.poll()

@@ -5,13 +5,12 @@ import sys
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 lazy from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 import typer
 
-from raftfs import limits
 from raftfs.common.disk import text_files
 from raftfs.common.wording import describe_decode_error, plural
 from raftfs.errors import ConfigError, Conflict, InvalidRequest
@@ -19,6 +18,8 @@ from raftfs_cli.terminal import output
 lazy from raftfs.config import NodeConfig
 lazy from raftfs.server.offline.joining import open_joining_node
 lazy from raftfs.server.offline.recovery import Lost, Recovery, Survey, Survivor, choose, survivor
+
+RECOVERY_LINES_MAX: Final = 20  # per list that a recovery prints
 
 
 def recover(
@@ -264,9 +265,9 @@ def _node_comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]
 
 def _truncate_lines(lines: Iterable[str]) -> list[str]:
     shown = list(lines)
-    more = len(shown) - limits.RECOVERY_LINES_MAX
+    more = len(shown) - RECOVERY_LINES_MAX
     return [
-        *shown[: limits.RECOVERY_LINES_MAX],
+        *shown[:RECOVERY_LINES_MAX],
         *([f"    and {more} more (use --json to list all)"] if more > 0 else []),
     ]
 

@@ -28,6 +28,9 @@ lazy from raftfs.interfaces.mount.kernel.device import find_fusermount
 lazy from raftfs_cli.process import termination
 lazy from raftfs_cli.process.serving import serve, set_up_logging
 
+CSI_MEMORY_BYTES_MIN: Final = 8 * limits.MOUNT_BUFFER_BYTES_MIN
+PROVISION_REQUEST_S: Final = 10.0  # the provisioner reports the store as unavailable after this long
+
 DriverName = Annotated[str, typer.Option(metavar="NAME", help="Name of the CSIDriver object.")]
 Root = Annotated[
     str,
@@ -50,7 +53,7 @@ def _size_option(description: str, minimum: int = 0) -> Any:
 
 
 MaxVolumes = Annotated[int, typer.Option(metavar="N", min=0, help="Most volumes in use on the node; 0 is no limit.")]
-MemorySize = Annotated[int, _size_option("Memory of each volume's mount.", limits.CSI_MEMORY_BYTES_MIN)]
+MemorySize = Annotated[int, _size_option("Memory of each volume's mount.", CSI_MEMORY_BYTES_MIN)]
 TempSize = Annotated[int, _size_option("Disk space for each volume's deleted files that are still open.")]
 UnsavedSize = Annotated[int, _size_option("Disk space for each volume's unsaved files.")]
 UnsavedTotalSize = Annotated[int, _size_option("Disk space for the unsaved files of all volumes.")]
@@ -78,7 +81,7 @@ def provision(
 
     async def run() -> None:
         options = connection.client_kwargs()
-        options.setdefault("deadline_s", limits.PROVISION_REQUEST_S)
+        options.setdefault("deadline_s", PROVISION_REQUEST_S)
         async with Kubernetes.in_cluster() as kubernetes, AsyncClient(**options) as client:
             await ProvisionLoop(Provisioner(kubernetes, VolumeStore(client, root), driver_name, secret_namespace)).run()
 

@@ -16,6 +16,9 @@ from raftfs.common.wording import describe_decode_error, plural
 from raftfs.errors import ConfigError, TooLarge
 from raftfs_cli.terminal import output
 
+WATCH_RETRY_S_MAX: Final = 600.0
+WATCH_RETRIES_MAX: Final = 100_000  # with more failed commands waiting for a retry, `watch --exec` exits
+
 _IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 
 
@@ -52,7 +55,7 @@ class FailedJob:
 
     job: ExecJob
     file: Path
-    backoff: Backoff = field(default_factory=lambda: Backoff(limits.WATCH_RETRY_S_MIN, limits.WATCH_RETRY_S_MAX))
+    backoff: Backoff = field(default_factory=lambda: Backoff(limits.WATCH_RETRY_S_MIN, WATCH_RETRY_S_MAX))
     due_s: float = 0.0
 
 
@@ -87,7 +90,7 @@ class RetryQueue:
 
     def add(self, job: ExecJob) -> None:
         """Store a job that has just failed. Raises TooLarge if the queue is full."""
-        if len(self) >= limits.WATCH_RETRIES_MAX:
+        if len(self) >= WATCH_RETRIES_MAX:
             raise TooLarge(
                 f"the command has failed for {len(self)} changes. Fix the cause and restart, or pass --no-retry to "
                 "skip them"

@@ -2,11 +2,10 @@
 
 import asyncio
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 from pydantic import BaseModel
 
-from raftfs import limits
 from raftfs.client.api.admin.tokens import SIGN_IN_UPGRADE_ADVICE, parse_grants
 from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import named_target
@@ -37,6 +36,8 @@ from raftfs.models.sign_in import (
 )
 from raftfs.models.temporary_keys import TemporaryKey, TemporaryKeyRequest
 from raftfs.models.validation import build_model
+
+DEVICE_POLL_FAILURES_MAX: Final = 4  # consecutive ones, after which a client gives up the device flow
 
 
 class Auth[C](Namespace[C]):
@@ -120,7 +121,7 @@ class Auth[C](Namespace[C]):
                 failures.clear()
             except (ProviderUnavailable, Unavailable, DeadlineExceeded, UnknownOutcome) as error:
                 failures.append(error)
-                if len(failures) == limits.DEVICE_POLL_FAILURES_MAX:
+                if len(failures) == DEVICE_POLL_FAILURES_MAX:
                     raise
             except SignInFailed as error:
                 if failures:  # that poll may have spent the code

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias, cast
+from typing import Final, TypeAlias, cast
 
 from raftfs import limits, models
 from raftfs.client.api import transfer
@@ -22,6 +22,8 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 lazy from raftfs.client.api.staging import ContentStager
+
+PATCH_PARTS_MAX: Final = 256  # with more parts, a client inlines less data, to leave space for the list of parts
 
 
 @dataclass(frozen=True)
@@ -85,7 +87,7 @@ async def _inline_or_upload_parts(
 ) -> list[models.transactions.FilePart]:
     """Convert the parts of the file ``target`` to their JSON models. New data is uploaded unless all of it is small."""
     new_bodies = _find_new_bodies(parts)
-    inline_max = limits.PATCH_BYTES_MAX if len(parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
+    inline_max = limits.PATCH_BYTES_MAX if len(parts) <= PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
     inline = sum(body.size for body in new_bodies.values()) <= inline_max
     file_parts = {number: to_file_part(part) for number, part in enumerate(parts) if number not in new_bodies}
 

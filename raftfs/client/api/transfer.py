@@ -40,6 +40,11 @@ lazy from raftfs.client.export_pages import TreeEntry
 lazy from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 lazy from raftfs.client.local.filters import ExcludeRules
 
+CLIENT_BUNDLE_BYTES_MIN: Final = 32 * 1024  # file content in the first request, and on slow connections
+CLIENT_BUNDLE_BYTES_MAX: Final = 512 * 1024  # small enough for one request
+CLIENT_BUNDLE_S_MIN: Final = 1.0  # after a faster request, the next one has more files
+CLIENT_BUNDLE_S_MAX: Final = 4.0  # after a slower request, the next one has fewer files
+
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
@@ -319,14 +324,14 @@ class BatchLimit:
     """The number of bytes in a batch of small files, adjusted so that batches meet the deadline on slow connections."""
 
     def __init__(self) -> None:
-        self.bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
+        self.bytes_max = CLIENT_BUNDLE_BYTES_MIN
 
     def adapt(self, batch_bytes: int, seconds: float) -> None:
         """Adjust the limit to the duration of a batch. A fast batch vouches only for twice its own size."""
-        if seconds < limits.CLIENT_BUNDLE_S_MIN:
-            self.bytes_max = max(self.bytes_max, min(2 * batch_bytes, limits.CLIENT_BUNDLE_BYTES_MAX))
-        elif seconds > limits.CLIENT_BUNDLE_S_MAX:
-            self.bytes_max = max(self.bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
+        if seconds < CLIENT_BUNDLE_S_MIN:
+            self.bytes_max = max(self.bytes_max, min(2 * batch_bytes, CLIENT_BUNDLE_BYTES_MAX))
+        elif seconds > CLIENT_BUNDLE_S_MAX:
+            self.bytes_max = max(self.bytes_max // 2, CLIENT_BUNDLE_BYTES_MIN)
 
 
 class FileBatcher:
@@ -354,7 +359,7 @@ class FileBatcher:
 
 def export_page_size_for(sizes: list[int]) -> int:
     """Return how many entries to request per export page, so that files of these sizes fill about one batch."""
-    return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
+    return CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
 
 
 def read_small_files(files: list[LocalFile]) -> dict[str, tuple[bytes, os.stat_result]]:

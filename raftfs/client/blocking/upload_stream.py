@@ -6,6 +6,7 @@ import operator
 import os
 from collections.abc import Buffer, Callable
 from contextlib import suppress
+from typing import Final
 
 from raftfs import limits
 from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded
@@ -15,6 +16,8 @@ from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.threads import is_from_signal_handler
 from raftfs.errors import RaftfsError
+
+CLIENT_REWIND_BYTES_MAX: Final = 256 * 1024 * 1024  # with older servers, a file keeps a copy up to here for seeks
 
 
 class UploadStream(io.RawIOBase):
@@ -111,8 +114,8 @@ class UploadStream(io.RawIOBase):
 
     def _copy_streamed(self, copy: LocalCopy, data: memoryview) -> None:
         """Add data to the copy, or drop the copy. A program that never seeks must not fail because of it."""
-        if copy.size + len(data) > limits.CLIENT_REWIND_BYTES_MAX:
-            mib = limits.CLIENT_REWIND_BYTES_MAX >> 20
+        if copy.size + len(data) > CLIENT_REWIND_BYTES_MAX:
+            mib = CLIENT_REWIND_BYTES_MAX >> 20
             self._drop_copy(f"more than {mib} MiB were streamed to an older server; open it with seekable=True")
             return
         try:

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Final
 from weakref import WeakSet
 
 import aiohttp
@@ -40,6 +41,9 @@ from raftfs.common.outgoing.route_log import RouteLog
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
+
+CLIENT_LOOK_LOADED_S_MAX: Final = 2.0  # per query for the list of members, if other responses are slow too
+CLIENT_UNACKED_S: Final = 3  # a host that acknowledges nothing for this long has lost its power or its network
 
 
 @dataclass(frozen=True)
@@ -94,7 +98,7 @@ class Channel:
         self.bulk_router = DirectRouter(self.options, self._query_leader)
         self.liveness = LivenessProber(partial(self.get, target=PROBE_TARGET, headers={}))
         self.write_buffers = WriteBufferPool()
-        self._pool = MultiplexedPool(self._sockets.add, unacked_s=limits.CLIENT_UNACKED_S)
+        self._pool = MultiplexedPool(self._sockets.add, unacked_s=CLIENT_UNACKED_S)
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
 
@@ -142,7 +146,7 @@ class Channel:
     async def _query_leader(self, url: str) -> LeaderStatus | None:
         """Query a server for the leader. No token is sent, because the URL may belong to another server. The query
         bypasses the connection limit, because under load it would time out in that queue."""
-        timeout_s = min(self.load.adjusted_timeout_s(limits.CLIENT_LOOK_S_MAX), limits.CLIENT_LOOK_LOADED_S_MAX)
+        timeout_s = min(self.load.adjusted_timeout_s(limits.CLIENT_LOOK_S_MAX), CLIENT_LOOK_LOADED_S_MAX)
         return await self.failover.query_leader(url, timeout_s)
 
     def _tls_context(self, endpoint: str) -> ssl.SSLContext | bool:
@@ -286,4 +290,4 @@ def _prepare_socket(sockets: WeakSet[socket.socket], sock: socket.socket, *, has
     connections."""
     sockets.add(sock)
     if has_ack_timeout:
-        end_when_unacked(sock, limits.CLIENT_UNACKED_S)
+        end_when_unacked(sock, CLIENT_UNACKED_S)

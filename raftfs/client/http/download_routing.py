@@ -4,14 +4,16 @@ import asyncio
 import time
 from dataclasses import replace
 from http import HTTPStatus
+from typing import Final
 
-from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import AttemptFailure
 from raftfs.client.http.transport import Consumer, Transport, exceeds_frame
 from raftfs.common.outgoing.local_member import is_worth_moving
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.errors import TooManyRequests
+
+LOCAL_MEMBER_WAIT_S: Final = 2.0  # for the member on the same machine to start a download; then the leader serves it
 
 
 async def send_download[T](transport: Transport, request: Request, consume: Consumer[T]) -> T:
@@ -61,7 +63,7 @@ async def _try_local_member[T](transport: Transport, request: Request, consume: 
     member = transport.channel.failover.members.local_member
     sent_s = time.monotonic()
     try:
-        async with asyncio.timeout(limits.LOCAL_MEMBER_WAIT_S):
+        async with asyncio.timeout(LOCAL_MEMBER_WAIT_S):
             result = await transport.send_once(url, request, consume)
     except TimeoutError:
         member.record_failure(url, sent_s, "timed out")

@@ -20,6 +20,9 @@ from raftfs.common.net.tokens import read_token
 from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import ConfigError
 
+ANSWER_HEAD_BYTES_MAX: Final = 128 * 1024  # all headers of a node's response together
+CLIENT_PLAIN_S_MAX: Final = 1.0  # to read a small file over a bare socket; after that, the full client reads it
+
 _ENDPOINT: Final = re.compile(r"http://([a-z0-9][a-z0-9.-]*):([0-9]{1,5})/?")
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost")  # tokens are never sent to other hosts without TLS
 _TLS_VARIABLES: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
@@ -101,8 +104,8 @@ def _try_get(
     try:
         token = read_token(server.token) if server.token else None
         head = _encode_request(to_target(path) + query, f"{server.host}:{server.port}", token)
-        with socket.create_connection((server.host, int(server.port)), limits.CLIENT_PLAIN_S_MAX) as connection:
-            ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
+        with socket.create_connection((server.host, int(server.port)), CLIENT_PLAIN_S_MAX) as connection:
+            ends_s = time.monotonic() + CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
             connection.sendall(head)
             return _receive_body(connection, required, ends_s)
     except OSError, OverflowError, ValueError:  # ValueError: an invalid path, port or token
@@ -122,7 +125,7 @@ def _encode_request(target: str, address: str, token: str | None) -> bytes:
         "User-Agent: raftfs-python",
         "Accept: */*",
         "Accept-Encoding: identity",
-        f"Raftfs-Timeout: {limits.CLIENT_PLAIN_S_MAX * 0.9:.3f}",
+        f"Raftfs-Timeout: {CLIENT_PLAIN_S_MAX * 0.9:.3f}",
     ]
     if token is not None:
         lines.append(Secret(f"Authorization: Bearer {token}"))
@@ -144,7 +147,7 @@ def _receive_body(connection: socket.socket, required: Mapping[bytes, bytes], en
             size, start = _parse_body_length(bytes(received[:end]), required), end + 4
             if size is None:
                 return None
-        elif size is None and len(received) > limits.ANSWER_HEAD_BYTES_MAX:
+        elif size is None and len(received) > ANSWER_HEAD_BYTES_MAX:
             return None
     return bytes(received[start:]) if len(received) == start + size else None
 

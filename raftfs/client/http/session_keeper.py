@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from raftfs import limits, models
+from raftfs import models
 from raftfs.client import stored_sessions
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.request import Request, json_request
@@ -20,6 +20,10 @@ from raftfs.common.net.tokens import digest_of, make_token, read_jwt
 from raftfs.common.redaction import Secret, redact
 from raftfs.errors import DeadlineExceeded, Forbidden, NotFound, RaftfsError, Unauthorized, Unavailable, UnknownOutcome
 from raftfs.models.validation import build_model
+
+SESSION_RENEW_S_MAX: Final = 2.0  # how long a request waits for the renewal of a session that is still valid
+SESSION_RENEW_RETRY_S: Final = 30.0  # after such a renewal has failed
+SIGN_OUT_S_MAX: Final = 1.0  # how long closing a client waits for the revocation of its workload's session
 
 SESSION_ENDED: Final = "your session has expired or was revoked: run `raftfs login`"
 
@@ -102,9 +106,9 @@ class SessionKeeper:
         if self.token is None:
             await self.replace(None, fetch, timeout_s)
             return
-        self._due_s = time.monotonic() + limits.SESSION_RENEW_RETRY_S
+        self._due_s = time.monotonic() + SESSION_RENEW_RETRY_S
         with suppress(RaftfsError):
-            await self.replace(self.token, fetch, min(timeout_s / 2, limits.SESSION_RENEW_S_MAX))
+            await self.replace(self.token, fetch, min(timeout_s / 2, SESSION_RENEW_S_MAX))
 
     async def replace(self, old: str | None, fetch: Fetch, timeout_s: float) -> bool:
         """Get a token in place of ``old``, and return True if there is another one. Raises the error of the sign-in."""
@@ -134,9 +138,7 @@ class SessionKeeper:
             self._signed_in_pid = None
             headers = {"Authorization": Secret(f"Bearer {self.token}")}
             with suppress(RaftfsError, RuntimeError):  # RuntimeError: a concurrent call has closed the client
-                await fetch(
-                    Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=limits.SIGN_OUT_S_MAX)
-                )
+                await fetch(Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=SIGN_OUT_S_MAX))
 
     async def _load_stored_session(self, fetch: Fetch, timeout_s: float) -> None:
         options = self._options

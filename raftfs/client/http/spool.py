@@ -3,13 +3,15 @@
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from tempfile import SpooledTemporaryFile
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.sources import as_bytes
 from raftfs.client.threads import to_thread
 from raftfs.common.native_threads import native_lock
-from raftfs.limits import CLIENT_BLOCK_BYTES, TRANSACTION_MEMORY_BYTES_MAX
+from raftfs.limits import CLIENT_BLOCK_BYTES
+
+TRANSACTION_MEMORY_BYTES_MAX: Final = 16 * 1024 * 1024  # a client copies more data of file objects to TMPDIR
 
 
 class _Extent(NamedTuple):

@@ -86,6 +86,9 @@ from raftfs.errors import (
     set_filenames,
 )
 
+CLIENT_SHORTCUT_S_MAX: Final = 0.5  # time without progress before a client queries its endpoints for the new leader
+CLIENT_SHORTCUT_IDLE_S: Final = 2.0  # the same for large bodies and transactions, which a busy disk may delay
+
 type Consumer[T] = Callable[[NodeResponse], Awaitable[T]]
 LimiterKind: TypeAlias = Literal["small", "upload", "download", "held", "locking", "renewal", "probe"]
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
@@ -282,7 +285,7 @@ class Transport:
             self.channel.load.record_success(exchange.endpoint if exchange.direct else None, sent_s)
         if self.channel.route_log is not None:
             self.channel.route_log.record_success(exchange.endpoint)
-        if has_member_timed_out and time.monotonic() - sent_s >= limits.CLIENT_SHORTCUT_S_MAX / 2:
+        if has_member_timed_out and time.monotonic() - sent_s >= CLIENT_SHORTCUT_S_MAX / 2:
             self._router.end_backoff()  # the endpoint was slow too, so the route was not to blame
 
     def _record_direct_failure(self, member_url: str, error: RaftfsError, sent_s: float) -> None:
@@ -546,7 +549,7 @@ class Transport:
         limit_s = self._attempt_limit_s(exchange.deadline)
         if not exchange.direct:
             return limit_s
-        max_s = limits.CLIENT_SHORTCUT_S_MAX if exchange.request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
+        max_s = CLIENT_SHORTCUT_S_MAX if exchange.request.is_small else CLIENT_SHORTCUT_IDLE_S
         return min(limit_s, self.channel.load.adjusted_timeout_s(max_s))
 
     def _abandon_if_stalled[T](
@@ -600,7 +603,7 @@ class Transport:
         end_s = deadline.end_s
         if exchange.direct and needed is ProbeResult.READY and self.channel.router.is_follower(endpoint):
             # A follower passes its probes even while it lacks the entries that a linearizable read waits for.
-            patience_s = self.channel.load.adjusted_timeout_s(limits.CLIENT_SHORTCUT_IDLE_S)
+            patience_s = self.channel.load.adjusted_timeout_s(CLIENT_SHORTCUT_IDLE_S)
             end_s = min(end_s, asyncio.get_running_loop().time() + patience_s)
         return LivenessWatch(self.channel.liveness, endpoint, idle_s, needed, end_s, extend, on_transfer=on_transfer)
 

@@ -6,7 +6,10 @@ from typing import Final
 
 from raftfs.client.local.temporary_files import is_partial_download
 from raftfs.errors import InvalidRequest
-from raftfs.limits import SYNC_DELETED_PERCENTS_DEFAULT, SYNC_EXEMPT_DELETIONS_MAX, SYNC_UNMOUNTED_PERCENTS_MAX
+from raftfs.limits import SYNC_EXEMPT_DELETIONS_MAX
+
+SYNC_DELETED_PERCENTS_DEFAULT: Final = 50  # share of one side's files that one run of sync --both may delete
+SYNC_UNMOUNTED_PERCENTS_MAX: Final = 10  # of the target's files: an unrelated source this small looks unmounted
 
 NO_LIMIT_PERCENT: Final = 100
 OVERRIDE_HINT: Final = (

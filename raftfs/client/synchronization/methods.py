@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from raftfs import limits
 from raftfs.client.api.namespace import Namespace, call
@@ -22,6 +23,8 @@ lazy from raftfs.client.local.filters import ExcludeRules
 lazy from raftfs.client.synchronization import local_sync, remote_sync
 lazy from raftfs.client.synchronization.restore import restore
 lazy from raftfs.client.synchronization.two_way import TwoWayOptions, sync_two_way
+
+SYNC_TRASH_DAYS_DEFAULT: Final = 7  # how long sync --both retains the local files that it replaces or deletes
 
 
 class Sync[C](Namespace[C]):
@@ -153,7 +156,7 @@ class Sync[C](Namespace[C]):
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         resync: bool = False,
-        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
+        trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,

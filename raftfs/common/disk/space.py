@@ -25,6 +25,14 @@ from typing import Final
 from raftfs import limits
 from raftfs.errors import QuotaExceeded, StorageFull
 
+RESERVE_PIECE_BYTES: Final = 4 * 1024 * 1024  # the reserve is released and reallocated in pieces of this size
+RESERVE_CRITICAL_BYTES_MAX: Final = 64 * 1024 * 1024  # or a quarter of the reserve: saved for pruning history
+RESERVE_FILES: Final = 16  # empty files whose inodes are released for the log and the state when no others are free
+ROOM_FILES_MIN: Final = 1000  # or 5 % of all inodes, if that is less; with fewer, a disk accepts no new chunks
+SPACE_NEARLY_FULL_BYTES: Final = 256 * 1024 * 1024  # with less beyond its reserve, a member measures at each poll
+WITNESS_HEADROOM_PERCENTS: Final = 10  # of its disk, besides the reserve, is kept free of chunks for the log and state
+WITNESS_HEADROOM_BYTES_MAX: Final = 4 * 1024**3
+
 if sys.platform != "win32":
     import fcntl
 
@@ -109,7 +117,7 @@ class Volume:
         if sys.platform != "linux":
             return False
         # FLAG_SYNC, because data is compressed only when it is written back.
-        request = _FIEMAP_REQUEST.pack(0, limits.RESERVE_PIECE_BYTES, _FIEMAP_FLAG_SYNC, 1)
+        request = _FIEMAP_REQUEST.pack(0, RESERVE_PIECE_BYTES, _FIEMAP_FLAG_SYNC, 1)
         try:
             with path.open("rb") as file:
                 response = fcntl.ioctl(file, _FS_IOC_FIEMAP, request + bytes(_FIEMAP_EXTENT_FLAGS.size))
@@ -145,7 +153,7 @@ def _create_inode_reserve_files(directory: Path) -> None:
     """Create the missing empty files that reserve inodes, as far as the file system allows."""
     with suppress(OSError):
         directory.mkdir(mode=0o700, exist_ok=True)
-        for name in {str(number) for number in range(limits.RESERVE_FILES)}.difference(os.listdir(directory)):
+        for name in {str(number) for number in range(RESERVE_FILES)}.difference(os.listdir(directory)):
             (directory / name).touch(mode=0o600)
 
 
@@ -245,7 +253,7 @@ class Space:
             self.full = True
         elif left >= enough_bytes:  # hysteresis: otherwise the value would flip with each chunk
             self.full = False
-        if self.free_bytes >= limits.RESERVE_PIECE_BYTES and (self._inodes is None or self._inodes[0]):
+        if self.free_bytes >= RESERVE_PIECE_BYTES and (self._inodes is None or self._inodes[0]):
             self.is_reserve_exhausted = False
 
     @property
@@ -254,7 +262,7 @@ class Space:
         if self._inodes is None:
             return False
         left, total = self._inodes
-        return left < min(limits.ROOM_FILES_MIN, total * limits.RESERVE_DISK_PERCENTS // 100)
+        return left < min(ROOM_FILES_MIN, total * limits.RESERVE_DISK_PERCENTS // 100)
 
     @property
     def is_reserve_low(self) -> bool:
@@ -267,13 +275,13 @@ class Space:
     @property
     def is_reserve_critical(self) -> bool:
         """True if only the last part of the reserve is left, which is saved for pruning history."""
-        return self.full and self.free_bytes < min(self.reserve_bytes // 4, limits.RESERVE_CRITICAL_BYTES_MAX)
+        return self.full and self.free_bytes < min(self.reserve_bytes // 4, RESERVE_CRITICAL_BYTES_MAX)
 
     @property
     def headroom_bytes(self) -> int:
         """The space, besides the reserve, that chunks must leave free if this node is the witness: for new small files,
         and for a state snapshot, without which a lagging data node could not restore the quorum."""
-        proportion = min(self.total_bytes * limits.WITNESS_HEADROOM_PERCENTS // 100, limits.WITNESS_HEADROOM_BYTES_MAX)
+        proportion = min(self.total_bytes * WITNESS_HEADROOM_PERCENTS // 100, WITNESS_HEADROOM_BYTES_MAX)
         return max(limits.ROOM_BYTES_MIN, proportion) + self._snapshot_bytes
 
     def discard_unusable_reserve(self) -> None:
@@ -324,7 +332,7 @@ class Space:
     @property
     def may_fill_up_soon(self) -> bool:
         """True if the log and the state could reach the reserve before the next periodic ``measure``."""
-        return self.free_bytes < self.reserve_bytes + limits.SPACE_NEARLY_FULL_BYTES
+        return self.free_bytes < self.reserve_bytes + SPACE_NEARLY_FULL_BYTES
 
     def refresh(self) -> None:
         """Measure the free space again, without writing anything."""
@@ -345,7 +353,7 @@ class Space:
     def _try_grow_reserve(self) -> bool:
         """Grow the reserve by one piece only, so that writes never wait long for the lock. Return True if it grew."""
         with self._lock:
-            size = min(self._reserved_bytes + limits.RESERVE_PIECE_BYTES, self.reserve_bytes)
+            size = min(self._reserved_bytes + RESERVE_PIECE_BYTES, self.reserve_bytes)
             if self.full or size <= self._reserved_bytes:
                 return False
             try:
@@ -372,7 +380,7 @@ class Space:
                 log.warning(
                     "%s is full: the Raft log and the state database are now using the reserved space", self._directory
                 )
-            self._volume.set_allocation(self._reserve_file, max(self._reserved_bytes - limits.RESERVE_PIECE_BYTES, 0))
+            self._volume.set_allocation(self._reserve_file, max(self._reserved_bytes - RESERVE_PIECE_BYTES, 0))
             return True
 
     def retry_with_reserve[T](self, write: Callable[[], T]) -> T:

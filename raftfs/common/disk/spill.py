@@ -24,7 +24,9 @@ from raftfs.common.disk import portability
 from raftfs.common.disk.write_pacing import WriteBehind
 from raftfs.common.limit_waits import waits_at
 from raftfs.common.workers import Budget, Gauge
-from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN, SPILL_THREADS
+from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN
+
+SPILL_THREADS: Final = 2
 
 SPILL_POOL: Final = ThreadPoolExecutor(SPILL_THREADS, "raftfs-spill")
 """Runs ``write_blocks``, so that a slow temporary directory delays no other work."""

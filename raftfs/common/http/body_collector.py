@@ -4,10 +4,14 @@ A connection waits only briefly for such a body, and only while memory is free. 
 client holds this memory for a moment, and nobody waits for it.
 """
 
+from typing import Final
+
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.http11 import RequestHead
 from raftfs.common.workers import per_worker
-from raftfs.limits import COLLECTED_BODIES_BYTES_MAX, FRAMED_BODY_BYTES_MAX, PLAIN_WAIT_S_MAX
+from raftfs.limits import FRAMED_BODY_BYTES_MAX, PLAIN_WAIT_S_MAX
+
+COLLECTED_BODIES_BYTES_MAX: Final = 16 * 1024 * 1024  # larger ones that a gateway receives whole, for its fast path
 
 
 class CollectionBudget:

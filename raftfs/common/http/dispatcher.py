@@ -37,7 +37,6 @@ from raftfs.common.thread_pool import to_thread
 from raftfs.errors import DeadlineExceeded, IncompleteBody, MethodNotAllowed, RaftfsError, Unavailable
 from raftfs.limits import (
     FAILOVER_S,
-    FRAMED_BODIES_BYTES_MAX,
     FRAMED_BODY_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
     PATH_BYTES_MAX,
@@ -47,6 +46,8 @@ from raftfs.limits import (
 )
 
 log = logging.getLogger(__name__)
+
+FRAMED_BODIES_BYTES_MAX: Final = 32 * 1024 * 1024  # all framed content above FRAMED_BODY_BYTES_MIN in memory
 
 _SIMPLE_FILE_TARGET: Final = re.compile(r"/v1/files/[!-~]+")
 _FAST_PATH_HEADERS: Final = frozenset(

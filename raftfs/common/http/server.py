@@ -9,7 +9,7 @@ import socket
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Self
+from typing import Final, Self
 
 from raftfs.common.contexts import fresh_context
 from raftfs.common.http.admission.controller import AdmissionController
@@ -41,13 +41,10 @@ from raftfs.common.net.tls import Contexts
 from raftfs.common.tracebacks import drop_variables_from_logs
 from raftfs.common.workers import Budget, Gauge, Worker, current_worker, per_worker
 from raftfs.errors import TlsRequired
-from raftfs.limits import (
-    HTTP_CONNECTIONS_ENDED_PERCENTS,
-    HTTP_CONNECTIONS_MAX,
-    KEEP_ALIVE_S,
-    TLS_HANDSHAKES_MAX,
-    TOKEN_CONNECTIONS_MAX,
-)
+from raftfs.limits import HTTP_CONNECTIONS_MAX, TLS_HANDSHAKES_MAX, TOKEN_CONNECTIONS_MAX
+
+HTTP_CONNECTIONS_ENDED_PERCENTS: Final = 1  # share of the connection limit that is freed by closing idle connections
+KEEP_ALIVE_S: Final = 75.0  # a connection is closed after this time without a complete request
 
 _LISTEN_BACKLOG = 4096
 _IDLE_SWEEPS = 4  # scans for idle connections per ``keep_alive_s``

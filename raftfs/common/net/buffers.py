@@ -9,7 +9,9 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from raftfs.limits import CHUNK_BYTES, IDLE_CHUNK_BUFFERS_MAX
+from raftfs.limits import CHUNK_BYTES
+
+IDLE_CHUNK_BUFFERS_MAX: Final = 16  # retained by a process for reuse, until its next periodic garbage collection
 
 _HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
 _HEADER_BYTES_MAX: Final = 4096  # of a frame that carries a chunk

@@ -24,7 +24,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from raftfs.common.disk.private_files import create_durably
 from raftfs.common.net.pem_files import diagnose_pem_files, is_signing_only_ca
 from raftfs.errors import AlreadyExists, ConfigError
-from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX, CERTIFICATE_SKEW_S
+from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_SKEW_S
+
+CERTIFICATE_DAYS_MAX: Final = 7300
 
 CA_NAME: Final = "ca"
 CA_SUBJECT: Final = "raftfs CA"

@@ -3,9 +3,12 @@
 import asyncio
 import math
 from collections.abc import Callable
-from typing import Self
+from typing import Final, Self
 
-from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_S, STEADY_CLIENT_PAUSE_S_MAX, STEADY_CLIENT_S
+from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_S
+
+STEADY_CLIENT_S: Final = 0.75  # a client's data is spilled only if FAST_CLIENT_BYTES take longer than this on average
+STEADY_CLIENT_PAUSE_S_MAX: Final = 1.0  # or pauses for longer than this
 
 
 class ClientPace:

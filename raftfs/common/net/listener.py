@@ -19,9 +19,12 @@ from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.common.net.sockets import enable_keepalive
 from raftfs.common.net.tls import Contexts, describe_expiry
 from raftfs.common.workers import per_worker
-from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
+from raftfs.limits import TLS_HANDSHAKES_MAX
 
 log = logging.getLogger(__name__)
+
+TLS_HANDSHAKE_S_MAX: Final = 5.0
+TLS_REFUSALS_LOGGED_MAX: Final = 64  # addresses and reasons that are remembered, to log each once a minute
 
 _LARGE_BUFFERS_CONNECTIONS_MAX: Final = 100  # a server with this many connections gives new ones small buffers
 _STARTING_MAX: Final = 1024  # large, because admission control cannot see a request in the accept queue

@@ -2,8 +2,11 @@
 
 import math
 from collections.abc import Callable
+from typing import Final
 
-from raftfs.limits import LATE_HALF_S, LATE_S_MIN, LATE_TIMES, LATE_WAITS_MAX
+from raftfs.limits import LATE_S_MIN, LATE_TIMES, LATE_WAITS_MAX
+
+LATE_HALF_S: Final = 2.0  # after this time, a recorded delay counts half as much
 
 
 class AdaptiveTimeout:

@@ -9,7 +9,7 @@ import sys
 from contextlib import suppress
 from typing import Final, Protocol, runtime_checkable
 
-from raftfs import limits
+TCP_KEEPALIVE_S: Final = 10  # between the probes on an idle connection, so that NATs and firewalls do not forget it
 
 _TCP_NOTSENT_LOWAT: Final = 25  # of Linux; a Python that was built for an old C library does not define it
 _TCP_RXT_CONNDROPTIME: Final = 0x80  # macOS and Windows options, in seconds, that Python does not define
@@ -28,7 +28,7 @@ class SupportsSetsockopt(Protocol):
 def enable_keepalive(sock: SupportsSetsockopt) -> None:
     """Probe the peer while a connection is idle. NATs and firewalls then keep its state, and a vanished peer is noticed
     after about two minutes. Connections inherit this from a listening socket."""
-    _configure_keepalive(sock, limits.TCP_KEEPALIVE_S, _PATIENT_PROBES)
+    _configure_keepalive(sock, TCP_KEEPALIVE_S, _PATIENT_PROBES)
 
 
 def end_when_unacked(sock: SupportsSetsockopt, after_s: int) -> None:

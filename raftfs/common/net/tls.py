@@ -23,10 +23,14 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 from raftfs.common.net.tls_trial import Use, find_handshake_failure
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
-from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
+from raftfs.limits import CERTIFICATE_WARNING_S
 lazy from raftfs.common.net.certificates import read_issuers, read_own_chain
 
 log = logging.getLogger(__name__)
+
+PEM_BYTES_MAX: Final = 1024 * 1024
+TLS_LOOK_S: Final = 5.0  # how often certificate files are checked for changes
+TLS_WARN_S: Final = 24 * 3600.0  # between two warnings about the same certificate
 
 _NO_PASSWORD: Final = ""
 """An empty key password. Without one, OpenSSL would prompt on the terminal for an encrypted key, and block."""

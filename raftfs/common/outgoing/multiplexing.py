@@ -37,6 +37,11 @@ from raftfs.common.redaction import reveal
 
 log = logging.getLogger(__name__)
 
+FRAMED_ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024  # no response that is built in one piece is larger
+FRAMED_WINDOW_BYTES_MIN: Final = 256 * 1024
+FRAMED_SILENCE_S_MAX: Final = 1.0  # a request that fails after this much silence closes the connection
+FRAMED_PAUSE_S: Final = 30.0  # between attempts to open a multiplexed connection to a node
+
 ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 """Receives a request's response (status 0 if it does not fit into a frame), or an aiohttp.ClientConnectionError."""
 _decode_response: Final = msgspec.msgpack.Decoder(FramedResponse).decode
@@ -151,7 +156,7 @@ class MultiplexedPool:
         task.add_done_callback(lambda _: self._connecting.pop(node, None))
 
     async def _establish_connection(self, node: str, tls: TlsSetting) -> None:
-        self._not_before_s[node] = asyncio.get_running_loop().time() + limits.FRAMED_PAUSE_S
+        self._not_before_s[node] = asyncio.get_running_loop().time() + FRAMED_PAUSE_S
         try:
             transport, protocol = await RESOLVER.connect(
                 URL(node).host or "", partial(_negotiate_protocol, node, tls, self._on_socket), _CONNECT_S_MAX
@@ -245,7 +250,7 @@ class MultiplexedConnection:
         self._long_bodies: dict[int, int] = {}  # request number → size of a long body that has no response yet
         self._callbacks: dict[int, ResponseCallback] = {}  # of pending requests, by number
         self.connection = Connection(
-            frame_bytes_max=limits.FRAMED_ANSWER_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
+            frame_bytes_max=FRAMED_ANSWER_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
         )
 
     def __repr__(self) -> str:
@@ -300,7 +305,7 @@ class MultiplexedConnection:
             return None
         self._last_number = number = self._last_number + 1
         # A frame delays all later ones and shows no progress until it is complete, so a slow link gets small frames.
-        window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._received.total(self._clock()))
+        window = max(FRAMED_WINDOW_BYTES_MIN, self._received.total(self._clock()))
         body_bytes_max = window // (len(self._callbacks) + 1)
         if write is not None:
             assert self.supports_writes, "an older node would ignore it"
@@ -328,7 +333,7 @@ class MultiplexedConnection:
             return True
         if not self._supports_long_bodies or size > limits.FRAMED_BODY_BYTES_MAX:
             return False
-        window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))
+        window = max(FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))
         return size + sum(self._long_bodies.values()) <= window
 
     def record_http_transfer(self, response: aiohttp.ClientResponse, sent_s: float) -> None:
@@ -363,7 +368,7 @@ class MultiplexedConnection:
         if self._callbacks.pop(number, None) is None and not future.cancelled():
             return
         self._long_bodies.pop(number, None)  # a node that drops the request sends no response
-        if self._last_response_s < sent_s < self._clock() - limits.FRAMED_SILENCE_S_MAX:
+        if self._last_response_s < sent_s < self._clock() - FRAMED_SILENCE_S_MAX:
             self.connection.abort()  # the connection may be dead although the node is healthy
         elif not self.connection.closed:
             self.connection.send(_encode(FramedRequest(number, CANCEL_METHOD, UPGRADE_TARGET, _NO_HEADERS)))

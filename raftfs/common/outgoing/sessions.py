@@ -24,6 +24,9 @@ from raftfs.common.redaction import RedactedList
 lazy from raftfs.common.outgoing.buffered_response import BufferedResponse
 lazy from raftfs.errors import RaftfsError
 
+ANSWER_HEADER_LINE_BYTES_MAX: Final = limits.HEADER_LINE_BYTES_MAX
+RELAYED_BYTES_MIN: Final = 1024 * 1024  # the kernel copies larger responses from socket to socket
+
 TlsSetting: TypeAlias = ssl.SSLContext | bool
 """An SSL context, or True to trust the system's CAs."""
 NodeResponse: TypeAlias = "aiohttp.ClientResponse | BufferedResponse"
@@ -134,7 +137,7 @@ def new_session(connector: NodeConnector, connect_s: float, **options: Any) -> a
         cookie_jar=aiohttp.DummyCookieJar(),
         auto_decompress=False,
         max_line_size=limits.HEADER_LINE_BYTES_MAX,
-        max_field_size=limits.ANSWER_HEADER_LINE_BYTES_MAX,
+        max_field_size=ANSWER_HEADER_LINE_BYTES_MAX,
         middlewares=(prevent_implicit_retry,),
         **options,
     )
@@ -177,7 +180,7 @@ async def read_body(response: NodeResponse, bytes_max: int, too_long: type[Raftf
 def detach_socket(response: NodeResponse | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
     """Stop reading a response, and return its buffered bytes and its socket, so that the kernel can splice the rest.
     Return None if fewer than RELAYED_BYTES_MIN remain, or if TLS or a transfer encoding is in use."""
-    if left_bytes < limits.RELAYED_BYTES_MIN or not isinstance(response, aiohttp.ClientResponse):
+    if left_bytes < RELAYED_BYTES_MIN or not isinstance(response, aiohttp.ClientResponse):
         return None
     transport = None if response.connection is None or response.content.exception() else response.connection.transport
     if transport is None or transport.get_extra_info("sslcontext") or "Transfer-Encoding" in response.headers:

@@ -6,11 +6,15 @@ sent in parts, one request each, and the current part is retained: in memory, or
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Final
 
+from raftfs import limits
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool
 from raftfs.errors import Unavailable
-from raftfs.limits import CHUNK_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, SLOW_CLIENT_S, WRITE_SLICE_BYTES
+from raftfs.limits import CHUNK_BYTES, PART_BYTES_MIN, SLOW_CLIENT_S, WRITE_SLICE_BYTES
+
+PART_BYTES_MAX: Final = 32 * limits.CHUNK_BYTES
 
 
 class UploadSpool(Spool):

@@ -24,10 +24,14 @@ from raftfs.errors import ConfigError
 
 log = logging.getLogger(__name__)
 
+WEBHOOK_SECRET_BYTES_MIN: Final = 24  # of the secret that signs posted events
+WEBHOOK_ANSWER_S_MAX: Final = 30.0  # an event that gets no response within this time is posted again
+WEBHOOK_PAUSE_S_MIN: Final = 0.5  # before an event is posted again; doubled each time
+
 _SECRET_HINT: Final = 'create a secret with `echo "whsec_$(openssl rand -base64 32)" > FILE`'
 _SECRET_PREFIX: Final = "whsec_"
-_SECRET_BYTES_MIN: Final = limits.WEBHOOK_SECRET_BYTES_MIN
-_RESPONSE_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
+_SECRET_BYTES_MIN: Final = WEBHOOK_SECRET_BYTES_MIN
+_RESPONSE_S_MAX: Final = WEBHOOK_ANSWER_S_MAX
 
 
 class Webhook:
@@ -63,7 +67,7 @@ class Webhook:
         """Post a JSON event, retrying until it is accepted. ``id`` must be unique to the event. Each failure is
         reported to ``on_failure``, with ``what`` describing the event. The report omits the URL's path, which may be
         secret."""
-        backoff = Backoff(limits.WEBHOOK_PAUSE_S_MIN, limits.WEBHOOK_PAUSE_S_MAX)
+        backoff = Backoff(WEBHOOK_PAUSE_S_MIN, limits.WEBHOOK_PAUSE_S_MAX)
         while (
             reason := await self._post_once_or_failure_reason(id.replace(".", "_"), body)
         ) is not None:  # dots delimit the signed text

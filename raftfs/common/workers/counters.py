@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftfs.common.workers.shared_memory import shared_bytes, shared_floats
-from raftfs.limits import WORKER_METRIC_ROWS_MAX
+
+WORKER_METRIC_ROWS_MAX: Final = 8192  # label combinations that one worker counts
 
 ROW_LENGTH: Final = 18  # enough for a latency histogram
 _KEY_BYTES: Final = 128

@@ -5,8 +5,8 @@ import logging
 import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Final
 
-from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.synchronization.methods import Snapshots
@@ -15,6 +15,8 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import RaftfsError
 
 log = logging.getLogger(__name__)
+
+HOLD_S: Final = 900.0  # lifetime of a running backup's snapshot, which is renewed after a third of this time
 
 
 @asynccontextmanager
@@ -25,7 +27,7 @@ async def pinned_revision(client: AsyncClient, revision: StoreRevision | None = 
     is killed. Raises the errors of ``snapshots.create``.
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
-    creating = Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)
+    creating = Snapshots(client).create(name, revision=revision, expires_s=HOLD_S)
     revision = (await create_or_undo(client._transport, creating, lambda _: _delete(client, name))).revision
     renewing = asyncio.create_task(_keep_renewing(client, name, revision))
     try:
@@ -44,9 +46,9 @@ async def _delete(client: AsyncClient, name: str) -> None:
 
 async def _keep_renewing(client: AsyncClient, name: str, revision: StoreRevision) -> None:
     while True:
-        await asyncio.sleep(limits.HOLD_S / 3)
+        await asyncio.sleep(HOLD_S / 3)
         try:
-            await Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)
+            await Snapshots(client).create(name, revision=revision, expires_s=HOLD_S)
         except RaftfsError as error:
             # Two more attempts follow. If those also fail, reading the pruned revision raises its own error.
             log.warning("cannot protect revision %d from pruning yet: %s", revision, error.detail)

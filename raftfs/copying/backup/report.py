@@ -10,6 +10,7 @@ import socket
 import time
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -29,6 +30,8 @@ from raftfs.errors import Conflict, InvalidRequest, RaftfsError
 from raftfs.models.monitoring import BackupRequest
 
 log = logging.getLogger(__name__)
+
+BACKUP_REPORT_S_MAX: Final = 10.0  # how long a complete backup tries to report itself
 
 
 class _Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -96,5 +99,5 @@ async def _send(client: AsyncClient, report: _Report) -> None:
         bytes=report.size,
         duration_ms=max(0, round((time.time() - report.started_s) * 1000)),
     )
-    request = json_request("POST", "/v1/backups", body, limits.BACKUP_REPORT_S_MAX)
+    request = json_request("POST", "/v1/backups", body, BACKUP_REPORT_S_MAX)
     await client._transport.send(replace(request, ok_statuses=frozenset({204})), read_response)

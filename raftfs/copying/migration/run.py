@@ -27,6 +27,8 @@ from raftfs.copying.migration.verification import KeyVerifier
 from raftfs.copying.portable.version_export import read_histories
 from raftfs.models.buckets import is_bucket_name
 
+IMPORT_PROGRESS_S: Final = 1.0
+
 _HIDDEN_KEYS_NOTE: Final = (
     "MinIO does not list a key such as photo/thumb while the key photo exists or has a delete marker, so such keys "
     "were neither copied nor compared. Only its drives reveal them: pass --minio-drive on a MinIO server."
@@ -213,7 +215,7 @@ async def _process_concurrently(
 def _reporting_progress(report: ImportReport, progress: Callable[[ImportReport], object] | None) -> Iterator[None]:
     async def report_periodically() -> None:
         while progress is not None:
-            await asyncio.sleep(limits.IMPORT_PROGRESS_S)
+            await asyncio.sleep(IMPORT_PROGRESS_S)
             progress(report)
 
     task = asyncio.create_task(report_periodically())

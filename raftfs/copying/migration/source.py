@@ -22,6 +22,12 @@ from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeConnector, new_s
 from raftfs.common.redaction import redact
 from raftfs.interfaces.s3.auth.signature_v4 import sign_request
 
+IMPORT_ATTEMPTS: Final = 8  # at one request; the delays between them add up to about 20 s
+IMPORT_RETRY_DELAY_S_MIN: Final = 0.25
+IMPORT_RETRY_DELAY_S_MAX: Final = 8.0
+IMPORT_STALL_S: Final = 60.0  # an attempt that receives nothing for this long is aborted
+IMPORT_FAILURES_IN_A_ROW_MAX: Final = 100  # requests that fail all their attempts before the source counts as down
+
 _TRANSIENT_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 _CREDENTIAL_CODES: Final = frozenset(
     {"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "RequestTimeTooSkewed"}
@@ -78,8 +84,8 @@ class S3Source:
         session_token: str | None = None,
         region: str | None = None,
         ca: str | os.PathLike[str] | None = None,
-        timeout_s: float = limits.IMPORT_STALL_S,
-        attempts: int = limits.IMPORT_ATTEMPTS,
+        timeout_s: float = IMPORT_STALL_S,
+        attempts: int = IMPORT_ATTEMPTS,
     ) -> None:
         secret = redact(secret)
         session_token = redact(session_token)
@@ -114,7 +120,7 @@ class S3Source:
 
     async def __aenter__(self) -> Self:
         connector = NodeConnector(ssl=self._tls or True, limit=0)
-        self._session = new_session(connector, limits.IMPORT_STALL_S, headers={"Accept-Encoding": "identity"})
+        self._session = new_session(connector, IMPORT_STALL_S, headers={"Accept-Encoding": "identity"})
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -201,12 +207,12 @@ class S3Source:
             raise error
         # If the source has never responded, its address is more likely wrong than briefly down.
         if self._has_responded and failures < self._attempts:
-            backoff = Backoff(limits.IMPORT_RETRY_DELAY_S_MIN, limits.IMPORT_RETRY_DELAY_S_MAX)
+            backoff = Backoff(IMPORT_RETRY_DELAY_S_MIN, IMPORT_RETRY_DELAY_S_MAX)
             await asyncio.sleep(backoff.delay_at(failures - 1))
             return
         # An object that the source cannot read must not prevent the import of the others.
         self._failures_in_a_row += 1
-        if self._failures_in_a_row < limits.IMPORT_FAILURES_IN_A_ROW_MAX:
+        if self._failures_in_a_row < IMPORT_FAILURES_IN_A_ROW_MAX:
             if isinstance(error, SourceError):
                 raise error
             if isinstance(error, aiohttp.ClientPayloadError):

@@ -2,9 +2,8 @@
 
 import time
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
 from raftfs.common.redaction import RedactedDict
@@ -13,6 +12,10 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.ordinary_routes import OrdinaryRouteReader
 from raftfs.errors import Forbidden, NoSuchRoute, UpgradeUnfinished
 from raftfs.models.configuration import Configuration, ConfigurationPage, Section
+
+CONFIGURATION_READS_MAX: Final = 3  # of a configuration that changes between its pages; the last read is accepted
+# A poller then reads the configuration again, as records also end by themselves.
+CONFIGURATION_CACHE_S_MAX: Final = 60.0
 
 
 async def read_configuration(
@@ -68,13 +71,13 @@ class ConfigurationPoller:
             first = await self._fetch_page()
 
         pages = await self._fetch_following(first)
-        for _ in range(limits.CONFIGURATION_READS_MAX - 1):
+        for _ in range(CONFIGURATION_READS_MAX - 1):
             if len(pages) == 1 or pages[-1].unchanged:
                 break
             pages = await self._fetch_following(await self._fetch_page())
         omissions = Omissions()
         configuration = self._join_pages(pages, omissions)
-        return _Export(configuration, omissions, pages[0].stamp, time.monotonic() + limits.CONFIGURATION_CACHE_S_MAX)
+        return _Export(configuration, omissions, pages[0].stamp, time.monotonic() + CONFIGURATION_CACHE_S_MAX)
 
     async def _fetch_following(self, first: ConfigurationPage) -> list[ConfigurationPage]:
         pages = [first]

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace as replace_fields
 from typing import Final
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import json_request
@@ -32,6 +32,8 @@ from raftfs.models.configuration import (
     SnapshotRecord,
     TokenRecord,
 )
+
+CONFIGURATION_JOBS: Final = 16  # records that are imported at the same time
 
 _REJECTIONS: Final = (
     errors.AlreadyExists,
@@ -203,9 +205,9 @@ class _Writer:
             if section == "tokens" and selected:
                 selected = await self._without_own_token(selected)
             # Removals come first: they free names and limits.
-            await for_each([one for one in selected if one.new is None], self._apply_one, limits.CONFIGURATION_JOBS)
+            await for_each([one for one in selected if one.new is None], self._apply_one, CONFIGURATION_JOBS)
             for batch in _owners_first([one for one in selected if one.new is not None]):
-                await for_each(batch, self._apply_one, limits.CONFIGURATION_JOBS)
+                await for_each(batch, self._apply_one, CONFIGURATION_JOBS)
         await self._write_settings(last)
 
     async def _write_settings(self, changes: Sequence[Change]) -> None:

@@ -1,11 +1,14 @@
 """Counts what a backup, a restore, a replicator or an import has left out, so that nothing is skipped silently."""
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 import msgspec
 
-from raftfs import limits
 from raftfs.common.wording import plural
+
+OMISSION_EXAMPLES_MAX: Final = 5  # for each reason
+OMISSION_REASONS_MAX: Final = 100  # further ones are counted together
 
 
 class Omission(msgspec.Struct, frozen=True):
@@ -45,10 +48,10 @@ class Omissions:
 
     def _merge(self, new: Omission) -> None:
         reason = new.reason
-        if (new.what, reason) not in self._by_cause and len(self._by_cause) >= limits.OMISSION_REASONS_MAX:
+        if (new.what, reason) not in self._by_cause and len(self._by_cause) >= OMISSION_REASONS_MAX:
             reason = "other reasons"
         known = self._by_cause.get((new.what, reason)) or Omission(new.what, reason, 0)
-        examples = tuple(dict.fromkeys(known.examples + new.examples))[: limits.OMISSION_EXAMPLES_MAX]
+        examples = tuple(dict.fromkeys(known.examples + new.examples))[:OMISSION_EXAMPLES_MAX]
         self._by_cause[new.what, reason] = Omission(new.what, reason, known.count + new.count, examples)
 
     def __iter__(self) -> Iterator[Omission]:

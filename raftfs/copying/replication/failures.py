@@ -23,6 +23,8 @@ from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 
+SKIPPED_FILE_RETRY_S_MIN: Final = 10.0  # backoff before skipped files are retried; doubled each time
+
 _TOTAL_PATH_BYTES_MAX: Final = 32 * 1024  # for all entries, because the list is part of a transaction
 _BACKOFF_DURATION_RATIO: Final = 20  # the backoff after a retry is at least this many times its duration
 
@@ -130,7 +132,7 @@ class SkippedFileRetrySchedule:
     def __init__(self, source: AsyncClient) -> None:
         self._source = source
         self._due_s = 0.0
-        self._backoff = Backoff(limits.SKIPPED_FILE_RETRY_S_MIN, limits.SKIPPED_FILE_RETRY_S_MAX)
+        self._backoff = Backoff(SKIPPED_FILE_RETRY_S_MIN, limits.SKIPPED_FILE_RETRY_S_MAX)
 
     def is_due(self, failed: Collection[object]) -> bool:
         if not failed:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from typing import Final
 
-from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease, run_while_held
 from raftfs.errors import (
@@ -22,6 +21,8 @@ from raftfs.errors import (
 )
 
 log = logging.getLogger(__name__)
+
+REPLICATOR_LEASE_S: Final = 10.0  # another replicator takes over when this lease expires
 
 REPLICATOR_LEASE: Final = "/.raftfs-follow"
 _RETRY_DELAY_S: Final = 1.0  # after a transient error, and between attempts to acquire the lease
@@ -53,7 +54,7 @@ async def run_with_lease(
     """Run ``work`` under a lease. Return False if another replicator holds the lease, or if it is lost meanwhile."""
     is_done = False
     with suppress(LeaseHeld, LeaseLost):
-        async with cluster.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
+        async with cluster.lease(name, ttl_s=REPLICATOR_LEASE_S, timeout=0) as lease:
             is_done = await run_while_held(lease, work(lease))
             if not is_done:
                 log.warning("the lease could not be renewed, or another replicator has acquired it")

@@ -14,13 +14,17 @@ from typing import Any, Final, Literal, Self, TypeAlias
 import aiohttp
 from yarl import URL
 
-from raftfs import limits
 from raftfs.common.net.tls import verifying_context
 from raftfs.common.outgoing.sessions import KeepaliveConnector
 from raftfs.common.redaction import Secret, redact
 from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs.csi")
+
+KUBERNETES_REQUEST_S: Final = 30.0  # a request fails if the Kubernetes API is silent for this long
+KUBERNETES_WATCH_S: Final = 300  # a watch ends after this long, and its collection is listed again
+KUBERNETES_RELIST_S: Final = 1.0  # between the end of a watch and the next listing
+KUBERNETES_PAGE_OBJECTS: Final = 500
 
 Object: TypeAlias = dict[str, Any]
 
@@ -141,10 +145,10 @@ class Kubernetes:
                     on_change(objects)
             except KubernetesError as error:
                 log.warning("%s; retrying", error)
-            await asyncio.sleep(limits.KUBERNETES_RELIST_S)
+            await asyncio.sleep(KUBERNETES_RELIST_S)
 
     async def _list(self, path: str, query: Mapping[str, str]) -> tuple[dict[str, Object], str]:
-        objects, page_query = dict[str, Object](), {**query, "limit": str(limits.KUBERNETES_PAGE_OBJECTS)}
+        objects, page_query = dict[str, Object](), {**query, "limit": str(KUBERNETES_PAGE_OBJECTS)}
         while True:
             page = await self._call("GET", path, query=page_query)
             kind = {"apiVersion": page["apiVersion"], "kind": page["kind"].removesuffix("List")}  # items lack these
@@ -154,8 +158,8 @@ class Kubernetes:
             page_query["continue"] = page["metadata"]["continue"]
 
     async def _watch(self, path: str, version: str) -> AsyncIterator[Object]:
-        query = {"watch": "true", "resourceVersion": version, "timeoutSeconds": str(limits.KUBERNETES_WATCH_S)}
-        timeout_s = limits.KUBERNETES_WATCH_S + limits.KUBERNETES_REQUEST_S
+        query = {"watch": "true", "resourceVersion": version, "timeoutSeconds": str(KUBERNETES_WATCH_S)}
+        timeout_s = KUBERNETES_WATCH_S + KUBERNETES_REQUEST_S
         async with self._request("GET", path, query=query, timeout_s=timeout_s) as response:
             partial = b""  # aiohttp's own line reader rejects long lines
             async for data in response.content.iter_any():
@@ -179,7 +183,7 @@ class Kubernetes:
         *,
         query: Mapping[str, str] | None = None,
         content_type: str = "application/json",
-        timeout_s: float = limits.KUBERNETES_REQUEST_S,
+        timeout_s: float = KUBERNETES_REQUEST_S,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         try:
             token = redact(self._token_file.read_text().strip())  # for each request, because the kubelet rotates it
@@ -189,7 +193,7 @@ class Kubernetes:
                 data=None if body is None else json.dumps(body).encode(),
                 headers={"Authorization": Secret(f"Bearer {token}"), "Content-Type": content_type},
                 # No total timeout, which would swallow a cancellation that coincides with it.
-                timeout=aiohttp.ClientTimeout(sock_read=timeout_s, connect=limits.KUBERNETES_REQUEST_S),
+                timeout=aiohttp.ClientTimeout(sock_read=timeout_s, connect=KUBERNETES_REQUEST_S),
                 allow_redirects=False,
             ) as response:
                 if response.status >= 300:

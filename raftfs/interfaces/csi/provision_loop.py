@@ -32,6 +32,10 @@ from raftfs.interfaces.csi.provisioner import CLAIMS, VOLUMES, Provisioner
 
 log = logging.getLogger("raftfs.csi")
 
+PROVISION_RETRY_S_MIN: Final = 2.0  # after a failure; the backoff doubles
+PROVISION_RETRY_S_MAX: Final = 60.0
+PROVISION_AUDIT_S: Final = 300.0  # between comparisons of all volumes with the store
+
 _AUDIT: Final = "audit"
 
 
@@ -122,12 +126,12 @@ class ProvisionLoop:
         except Exception as error:  # one odd object must not stop the work on all others
             await self._back_off(key, step, error)
         else:
-            pause_s = limits.PROVISION_AUDIT_S if key == _AUDIT else limits.PROVISION_RETRY_S_MAX
+            pause_s = PROVISION_AUDIT_S if key == _AUDIT else PROVISION_RETRY_S_MAX
             self._waits[key] = _Wait(step.version, time.monotonic() + pause_s)
 
     async def _back_off(self, key: str, step: _Step, error: Exception) -> None:
         failures = self._waits[key].failures if key in self._waits else 0
-        backoff_s = Backoff(limits.PROVISION_RETRY_S_MIN, limits.PROVISION_RETRY_S_MAX).delay_at(failures)
+        backoff_s = Backoff(PROVISION_RETRY_S_MIN, PROVISION_RETRY_S_MAX).delay_at(failures)
         self._waits[key] = _Wait(step.version, time.monotonic() + backoff_s, failures + 1)
         name = key if step.about is None else step.about["metadata"]["name"]
         is_bug = not isinstance(error, RaftfsError | KubernetesError)

@@ -10,7 +10,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
-from raftfs import limits
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
@@ -42,6 +41,8 @@ from raftfs.interfaces.mount.locking.file_locks import FileLockManager
 from raftfs.interfaces.mount.store_client import EntryAtRevision, MountClient
 
 log = logging.getLogger(__name__)
+
+MOUNT_CACHE_BYTES_DEFAULT: Final = 10 * 1024**3
 
 _REPEAT_DELAY_S: Final = 1.0
 """The delay between background saves, and before the watch restarts."""
@@ -80,7 +81,7 @@ class Mount:
         exit_on_rollback: bool = False,
         soft_stat: bool = False,
         cache_dir: str | Path | None = None,
-        cache_size: int = limits.MOUNT_CACHE_BYTES_DEFAULT,
+        cache_size: int = MOUNT_CACHE_BYTES_DEFAULT,
         budget: Budget | None = None,
         revision: StoreRevision | None = None,
         at: Moment | None = None,

@@ -29,6 +29,9 @@ from raftfs.interfaces.s3.protocol.request import S3Request, is_bucket_name
 from raftfs.limits import COMPONENT_BYTES_MAX
 from raftfs.models import Entry, Grant, ObjectLockRequest, Whoami
 
+S3_XML_BYTES_MAX: Final = 2 * 1024 * 1024
+S3_FORCED_DELETE_S_MAX: Final = 20.0  # a forced delete that takes longer asks its client to repeat the request
+
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
 KEY_BYTES_MAX: Final = 1024
@@ -48,7 +51,7 @@ class S3GatewaySettings(NamedTuple):
     domains: tuple[str, ...] = ("localhost",)
     lifecycle_day_s: int = DAY_S  # this and the next two are lower in tests
     listeners_max: int = limits.S3_LISTENERS_MAX
-    forced_delete_s_max: float = limits.S3_FORCED_DELETE_S_MAX
+    forced_delete_s_max: float = S3_FORCED_DELETE_S_MAX
     uses_tls: bool = False  # set by the server
     local_read_concurrency: int = limits.LOCAL_READ_BUSY_READS_DEFAULT  # see ``S3FastPath._is_busy``
 
@@ -206,8 +209,8 @@ class S3Call:
         content = VerifiedBody(request, self._signer, self._payload)
         if content.size is None:
             raise S3Error("MissingContentLength")
-        if content.size > limits.S3_XML_BYTES_MAX:
-            raise S3Error("MalformedXML", f"The request body exceeds the limit of {limits.S3_XML_BYTES_MAX} bytes")
+        if content.size > S3_XML_BYTES_MAX:
+            raise S3Error("MalformedXML", f"The request body exceeds the limit of {S3_XML_BYTES_MAX} bytes")
         if not content.size:
             raise S3Error("MissingRequestBodyError")
         # Parse in a thread, because a large document would block all other requests.

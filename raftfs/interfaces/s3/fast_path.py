@@ -13,7 +13,6 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_request import StartedRead
@@ -42,6 +41,8 @@ from raftfs.interfaces.s3.protocol import minio_metadata
 from raftfs.interfaces.s3.protocol.error_response import error_response
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import SESSION_TOKEN, TAGGING_DIRECTIVE, S3Request, new_request_id
+
+LOCAL_READ_BUSY_S: Final = 0.05  # short reads stay local for this long after there were that many
 
 SlowPath: TypeAlias = Callable[[http.Request, StartedRead | None], Awaitable[Response]]
 _SLOW_PATH_HEADERS: Final = frozenset({"origin", "expect", "if-range"})
@@ -110,7 +111,7 @@ class S3FastPath:
         """Return True if reads have recently been concurrent enough to share barriers. A barrier costs more than a
         short read from the leader. The delay keeps both routes from serving small batches side by side."""
         if len(self.slow_call_timer) + 1 >= self._busy_reads_min:
-            self._busy_until_s = now_s + limits.LOCAL_READ_BUSY_S
+            self._busy_until_s = now_s + LOCAL_READ_BUSY_S
         return now_s < self._busy_until_s
 
     def _authenticate(self, request: S3Request) -> Signer:

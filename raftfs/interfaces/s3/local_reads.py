@@ -32,6 +32,14 @@ from raftfs.errors import ChunkUnavailable, RaftfsError
 
 log = logging.getLogger(__name__)
 
+LOCAL_READ_CHANGED_BATCHES_MAX: Final = 8  # in a row with a new state, before a single worker pauses short local reads
+LOCAL_READS_PER_BARRIER_MAX: Final = 256  # a gateway looks them up without yielding to its event loop
+LOCAL_READ_DOWNLOADS_MAX: Final = 1024  # different versions that one gateway process downloads locally at once
+LOCAL_READ_PAUSE_S: Final = 1.0  # reads go to the leader for this long after a barrier has failed
+LOCAL_READ_WARNING_S: Final = 60.0  # between two log messages about that
+LOCAL_READ_HEARTBEAT_S: Final = 1.0  # between a busy gateway's reports; much shorter than HOLD_GRACE_S
+LOCAL_READ_IDLE_S: Final = 10.0  # a gateway closes the node's database after this time without a read
+
 _BARRIER_S_MAX: Final = 3.0  # long, because giving up on a busy node would send all reads through it
 _CROWD_READS_MIN: Final = 64  # that wait for one barrier
 ResultCallback: TypeAlias = Callable[[LocalResponse | None], None]
@@ -169,7 +177,7 @@ class LocalReads:
     def _take_batch(self) -> tuple[list[_Read], set[str]]:
         batch = []
         keys = set()
-        for read in self._queued[: limits.LOCAL_READS_PER_BARRIER_MAX]:
+        for read in self._queued[:LOCAL_READS_PER_BARRIER_MAX]:
             batch.append(read)
             keys.add(read.key)
             if len(keys) == limits.LOCAL_READ_KEYS_MAX:
@@ -199,11 +207,11 @@ class LocalReads:
     def _pause(self, problem: ReplicaUnusable, batch: list[_Read]) -> None:
         now_s = self._loop.time()
         self._problem = problem.with_traceback(None)
-        self._paused_until_s = now_s + limits.LOCAL_READ_PAUSE_S
+        self._paused_until_s = now_s + LOCAL_READ_PAUSE_S
         self._member_url = None  # the member may have moved, or have been replaced
         if now_s >= self._next_warning_s:
             log.warning("local reads are paused, and reads go to the leader: %s", problem)
-            self._next_warning_s = now_s + limits.LOCAL_READ_WARNING_S
+            self._next_warning_s = now_s + LOCAL_READ_WARNING_S
             self._has_warned = True
         waiting, self._queued = self._queued, []
         for read in (*batch, *waiting):
@@ -219,13 +227,13 @@ class LocalReads:
         """Each change empties SQLite's cache, and makes a follower apply entries early. That costs more CPU time than
         short local reads save, and pays only if there are cores for several workers."""
         self._changed_batches = self._changed_batches + 1 if has_changed else 0
-        if self._changed_batches >= limits.LOCAL_READ_CHANGED_BATCHES_MAX and worker_count() == 1:
-            self.prefers_leader_until_s = self._loop.time() + limits.LOCAL_READ_PAUSE_S
+        if self._changed_batches >= LOCAL_READ_CHANGED_BATCHES_MAX and worker_count() == 1:
+            self.prefers_leader_until_s = self._loop.time() + LOCAL_READ_PAUSE_S
 
     def on_response(self, read: _Read, response: LocalResponse) -> None:
         if response.stream is not None and response.entry is not None:
             download = _Download(read.path, response.entry.read_revision, read.key)
-            if len(self._downloads) >= limits.LOCAL_READ_DOWNLOADS_MAX:
+            if len(self._downloads) >= LOCAL_READ_DOWNLOADS_MAX:
                 self.on_fallback(read, "unsupported")
                 return
             self._download_started_s = self._loop.time()
@@ -267,11 +275,11 @@ class LocalReads:
     async def _report_until_idle(self) -> None:
         """Send heartbeats, and close an unused database, so that no deleted file or erased data stays in use."""
         while True:
-            await asyncio.sleep(limits.LOCAL_READ_HEARTBEAT_S)
+            await asyncio.sleep(LOCAL_READ_HEARTBEAT_S)
             self._skipped_keys.clear()
             if self._results or self._downloads:
                 await self._send_heartbeat()
-            if self._server is None and self._loop.time() - self._served_s >= limits.LOCAL_READ_IDLE_S:
+            if self._server is None and self._loop.time() - self._served_s >= LOCAL_READ_IDLE_S:
                 self._replica.release_files()
                 if not (self._results or self._downloads):
                     self._reporter = None

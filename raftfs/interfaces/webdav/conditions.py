@@ -13,8 +13,9 @@ from raftfs.common.http.conditions import (
 from raftfs.common.http.proxies import Headers
 from raftfs.interfaces.webdav.errors import DavError
 from raftfs.interfaces.webdav.locks import ActiveDavLocks
-from raftfs.limits import IF_CONDITIONS_MAX
 from raftfs.models import Entry
+
+IF_CONDITIONS_MAX: Final = 100
 
 _IF_HEADER_TOKEN: Final = re.compile(
     r"\s*(?:(?P<no>not)(?=[\s<\[])|<(?P<uri>[^<>]*)>|\[(?P<etag>[^\[\]]*)\]|(?P<open>\()|(?P<close>\)))\s*", re.I

@@ -19,8 +19,9 @@ from raftfs.interfaces.webdav.errors import DavError
 from raftfs.interfaces.webdav.locks import ActiveDavLocks, DavLock
 from raftfs.interfaces.webdav.space import SpaceUsage
 from raftfs.interfaces.webdav.xml import DAV, dav_element, escape
-from raftfs.limits import PROPERTIES_MAX
 from raftfs.models import Entry
+
+PROPERTIES_MAX: Final = 256  # per request; each is looked up for every file of a directory
 
 DEFAULT_CONTENT_TYPE: Final = "application/octet-stream"
 _XML_NAME_START_CHARS: Final = (

@@ -18,12 +18,25 @@ from raftfs.interfaces.webdav.conditions import etag
 from raftfs.interfaces.webdav.errors import DavError
 from raftfs.interfaces.webdav.locks import ActiveDavLocks
 from raftfs.interfaces.webdav.properties import DEFAULT_CONTENT_TYPE, PropfindQuery, Resource, href
-from raftfs.limits import TURN_S_MAX
 from raftfs.models import Entry
 
+TURN_S_MAX: Final = 0.005  # long-running work yields to other requests after this time
+
+# Fmt: skip.
 METHODS: Final = (
-    "OPTIONS", "GET", "HEAD", "PROPFIND", "PROPPATCH", "PUT", "MKCOL", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK",
-)  # fmt: skip
+    "OPTIONS",
+    "GET",
+    "HEAD",
+    "PROPFIND",
+    "PROPPATCH",
+    "PUT",
+    "MKCOL",
+    "DELETE",
+    "COPY",
+    "MOVE",
+    "LOCK",
+    "UNLOCK",
+)
 DAV_CLASSES: Final = "1, 2, 3"
 XML_TYPE: Final = "application/xml; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"

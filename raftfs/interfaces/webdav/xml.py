@@ -7,7 +7,9 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from raftfs.interfaces.webdav.errors import DavError
-from raftfs.limits import XML_ELEMENTS_MAX, XML_LEVELS_MAX
+
+XML_ELEMENTS_MAX: Final = 2000  # elements and attributes in a WebDAV request
+XML_LEVELS_MAX: Final = 100
 
 DAV: Final = "{DAV:}"
 LANG: Final = "{http://www.w3.org/XML/1998/namespace}lang"

@@ -22,7 +22,8 @@ import google_crc32c
 
 from raftfs.common.disk import portability
 from raftfs.common.net.file_parts import Descriptor
-from raftfs.limits import BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX
+
+BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX: Final = 10_000  # chunks whose block checksums cannot be stored with their files
 
 BLOCK_BYTES: Final = 64 * 1024
 ATTRIBUTE: Final = "user.raftfs.crc32c"

@@ -9,12 +9,17 @@ import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.disk.space import Space, is_out_of_space
 from raftfs.server.chunks.paced_deletions import DeletionPace
+
+TRIMMED_S: Final = 24 * 3600.0  # an evicted replica can be restored for this long
+TRIMMED_SORTED_CHUNKS_MAX: Final = 100_000  # evicted replicas that are listed at once to delete the oldest
+TRIMMED_FREE_PERCENTS: Final = 10  # with less free disk space, evicted replicas are deleted early
+TRIMMED_FREED_PERCENTS: Final = 15  # free disk space at which that early deletion stops
 
 
 class _EvictedFile(NamedTuple):
@@ -55,7 +60,7 @@ class EvictedReplicas:
     def is_low_on_space(self) -> bool:
         """True if the disk is full, or has less free space than must be left for new chunks."""
         return self._space is not None and (
-            self._space.full or self._free_space_shortfall_bytes(limits.TRIMMED_FREE_PERCENTS) > 0
+            self._space.full or self._free_space_shortfall_bytes(TRIMMED_FREE_PERCENTS) > 0
         )
 
     def _free_space_shortfall_bytes(self, free_percents: int) -> int:
@@ -78,19 +83,19 @@ class EvictedReplicas:
 
     def delete_expired_or_excess(self) -> int:
         """Delete replicas older than a day and, while disk space is low, the oldest others. Return the count."""
-        shortfall_bytes = self._free_space_shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
+        shortfall_bytes = self._free_space_shortfall_bytes(TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
         now_s = time.time()
         deleted = 0
         pace = DeletionPace()
         for file in self._list_files():
             if file.modified_s > now_s:
                 os.utime(file.path)  # the clock was wrong at the time of the eviction
-            if now_s - file.modified_s >= limits.TRIMMED_S or self._is_on_witness:
+            if now_s - file.modified_s >= TRIMMED_S or self._is_on_witness:
                 Path(file.path).unlink(missing_ok=True)
                 pace.note_deleted(Path(file.path))
                 deleted += 1
                 shortfall_bytes -= file.size
-        while shortfall_bytes > 0 and (oldest := heapq.nsmallest(limits.TRIMMED_SORTED_CHUNKS_MAX, self._list_files())):
+        while shortfall_bytes > 0 and (oldest := heapq.nsmallest(TRIMMED_SORTED_CHUNKS_MAX, self._list_files())):
             for file in oldest:
                 if shortfall_bytes <= 0:
                     break

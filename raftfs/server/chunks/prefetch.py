@@ -12,9 +12,12 @@ from typing import Final
 from raftfs import limits
 from raftfs.common.disk import portability
 
+# Requested whole from the disk, per process; others in pieces.
+PREFETCHED_CHUNKS_MAX: Final = limits.READ_AHEAD_CHUNKS + 1
+
 _REQUEST_BYTES: Final = 1024 * 1024  # Linux cuts a prefetch off at the disk's largest request, often 1,280 KiB
 
-_slots: Final = threading.Semaphore(limits.PREFETCHED_CHUNKS_MAX)
+_slots: Final = threading.Semaphore(PREFETCHED_CHUNKS_MAX)
 
 
 @contextmanager

@@ -6,9 +6,13 @@ nothing for seconds, although a majority of other members is ahead. A disk that 
 ``service.cluster.slow_leader`` judges over a longer time. Sans-IO.
 """
 
-from raftfs.limits import DISK_HANG_TIMEOUTS_MAX, STORAGE_FAULT_CAMPAIGN_TIMEOUTS
+from typing import Final
+
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.raft_state import RaftContext
+
+DISK_HANG_TIMEOUTS_MAX: Final = 5  # a disk hangs if no write to the log ends in this many maximum election timeouts
+STORAGE_FAULT_CAMPAIGN_TIMEOUTS: Final = 3  # election timeouts for which a member with a fault lets the others try
 
 
 class DiskHealth:

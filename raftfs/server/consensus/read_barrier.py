@@ -7,12 +7,13 @@ from collections.abc import Callable
 from contextvars import ContextVar, Token
 from typing import Final
 
-from raftfs import limits
 from raftfs.common.limit_waits import waits_at
 from raftfs.common.wording import NO_MAJORITY
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderTracker
+
+READ_LAG_S_MAX: Final = 0.5  # a read waits this long for a follower to apply entries, and then goes to another node
 
 _is_movable: Final = ContextVar("is_movable_read", default=False)
 
@@ -114,7 +115,7 @@ class ReadBarrier:
         if not may_move:
             await waiter
             return
-        timer = loop.call_later(limits.READ_LAG_S_MAX, self._give_up, index, waiter)
+        timer = loop.call_later(READ_LAG_S_MAX, self._give_up, index, waiter)
         try:
             await waiter
         finally:

@@ -29,6 +29,11 @@ from raftfs.server.frontend.upstream import Upstream
 
 log = logging.getLogger(__name__)
 
+ROUNDS_S_MIN: Final = 0.01  # each search for the leader queries all nodes
+READS_AHEAD_MAX: Final = 64  # the leader gets all reads until it has this many more in flight than another node
+NODE_REST_S_MIN: Final = 0.25  # a node that failed is skipped for this long; doubled after each failure
+NODE_REST_S_MAX: Final = 2.0
+
 _LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
 _LEADER_REFRESH_S: Final = 10.0  # between searches for the leader and the members
 _LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
@@ -58,7 +63,7 @@ class _NodeStats:
     """The recent load and failures of a node, used to balance reads."""
 
     def __init__(self) -> None:
-        self.backoff = Backoff(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
+        self.backoff = Backoff(NODE_REST_S_MIN, NODE_REST_S_MAX)  # starts with each failure
         self.is_foreign = False  # its address leads to another cluster
         self.reads_in_flight = 0  # reads still waiting for response headers
         self.latency_s = 0.0  # of the last leader query
@@ -180,7 +185,7 @@ class NodeDirectory:
         leader = self.known_leader() if prefer_leader else None
         if leader is not None and leader not in tried and not self._is_in_backoff(leader):
             node = self._nodes.get(leader)
-            if node is not None and node.reads_in_flight < limits.READS_AHEAD_MAX:
+            if node is not None and node.reads_in_flight < READS_AHEAD_MAX:
                 return leader  # regardless of the load on the other nodes
         candidates = [url for url, node in self._nodes.items() if url not in tried and not node.is_foreign]
         if not candidates:
@@ -190,7 +195,7 @@ class NodeDirectory:
         at = self._round_robin % len(healthy)
         return min(
             healthy[at:] + healthy[:at],
-            key=lambda url: self._nodes[url].reads_in_flight - limits.READS_AHEAD_MAX * (url == leader),
+            key=lambda url: self._nodes[url].reads_in_flight - READS_AHEAD_MAX * (url == leader),
         )
 
     @contextmanager
@@ -245,7 +250,7 @@ class NodeDirectory:
     async def _query_all_nodes_for_leader(self, suspect: str | None) -> str | None:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(self._next_search_s - loop.time())
-        self._next_search_s = loop.time() + limits.ROUNDS_S_MIN
+        self._next_search_s = loop.time() + ROUNDS_S_MIN
         for url in filter(self.is_allowed_url, self._local_members()):
             self._add_node(url)
         tasks = {asyncio.create_task(self._query_leader_with_timeout(url)): url for url in self._nodes}

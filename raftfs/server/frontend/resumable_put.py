@@ -23,7 +23,9 @@ from raftfs.common.workers import Gauge
 from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import RequestHead, Upstream, forward_headers
 
-PART_MEMORY: Final = MemoryBudget(limits.PARTS_BYTES_MAX, gauge=Gauge.FORWARDED_PART_BYTES)
+PARTS_BYTES_MAX: Final = 256 * 1024 * 1024  # for the parts of all requests together
+
+PART_MEMORY: Final = MemoryBudget(PARTS_BYTES_MAX, gauge=Gauge.FORWARDED_PART_BYTES)
 _IDLE_MARGIN_S: Final = 5
 
 

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
+from typing import Final
 
 import aiohttp
 from multidict import CIMultiDict
@@ -25,6 +26,10 @@ from raftfs.common.protocol.multiplexing_protocol import FramedResponse
 from raftfs.errors import Unavailable
 
 log = logging.getLogger(__name__)
+
+UPSTREAM_CONNECT_S_MAX: Final = 1.0
+UPSTREAM_IDLE_S_MAX: Final = 30.0  # unused connections to nodes are closed after this time
+UPSTREAM_ANSWER_BYTES_MAX: Final = 1024 * 1024  # for responses that are neither a file nor a listing
 
 _NOT_FORWARDED = header_names.HOP_BY_HOP | {
     "host",
@@ -74,10 +79,8 @@ class Upstream:
     def _ensure_session(self) -> aiohttp.ClientSession:
         if self._session is None:
             self._session = new_session(
-                NodeConnector(
-                    limit=0, keepalive_timeout=limits.UPSTREAM_IDLE_S_MAX
-                ),  # no limit on the connection count
-                limits.UPSTREAM_CONNECT_S_MAX,
+                NodeConnector(limit=0, keepalive_timeout=UPSTREAM_IDLE_S_MAX),  # no limit on the connection count
+                UPSTREAM_CONNECT_S_MAX,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
                 max_headers=2 * limits.HEADERS_MAX,
                 read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp buffers twice this size, and one more read
@@ -231,7 +234,7 @@ def end_to_end_headers(response: NodeResponse) -> CIMultiDict[str]:
 
 async def read_small_body(response: NodeResponse) -> bytes:
     """Return the body of a node's response. Raises ATTEMPT_ERRORS, and Unavailable if the body is too large."""
-    return await read_body(response, limits.UPSTREAM_ANSWER_BYTES_MAX, Unavailable)
+    return await read_body(response, UPSTREAM_ANSWER_BYTES_MAX, Unavailable)
 
 
 async def buffer_response(request: Request, response: NodeResponse) -> Response:

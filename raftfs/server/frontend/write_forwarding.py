@@ -33,6 +33,8 @@ from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.resumable_put import ResumablePut
 from raftfs.server.frontend.upstream import RequestHead, Upstream, buffer_response, forward_headers
 
+SLOW_UPLOAD_CHECK_S: Final = 2.0  # how often a frontend checks the progress of a write that waits for a slow client
+
 _BACKOFF_FACTOR: Final = 1.25  # small, so that a new leader is found quickly
 _PROBE_SILENCE_S: Final = 2.0  # probe timeout while a large write is stalled; four probes are sent per period
 
@@ -327,7 +329,7 @@ class ForwardedWrite:
                     return task.result()
                 if body.delivered_bytes != given_bytes or body.is_waiting:
                     is_trickling = body.is_waiting and body.delivered_bytes - given_bytes < limits.TRICKLE_PIECE_BYTES
-                    delay_s = adapt(limits.SLOW_UPLOAD_CHECK_S if is_trickling else limits.SLOW_S)
+                    delay_s = adapt(SLOW_UPLOAD_CHECK_S if is_trickling else limits.SLOW_S)
                     given_bytes = body.delivered_bytes
                     moved_s = self._last_sent_s = now_s
                     continue

@@ -28,6 +28,8 @@ from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.storage.read_hooks import HooksUnavailable
 from raftfs.server.state.tables.patches import find_patched
 
+LOCAL_READ_BYTES_MAX: Final = 256 * limits.CHUNK_BYTES  # a longer range is read by a node, which looks it up in steps
+
 _decode_barrier: Final = msgspec.msgpack.Decoder(LocalReadBarrier).decode
 
 
@@ -198,7 +200,7 @@ class _Batch:
             return LocalResponse(entry, entry.bucket_stamp, length, (version.data or b"")[entry.start : stop])
         if length <= limits.FRAMED_BODY_BYTES_MAX:
             return _ShortRead(entry, find_piece_ranges(self._reader, version, entry.start, stop))
-        if length > limits.LOCAL_READ_BYTES_MAX or self._reader.run_query(find_patched, version.content) is not None:
+        if length > LOCAL_READ_BYTES_MAX or self._reader.run_query(find_patched, version.content) is not None:
             return "unsupported"
         if self._barrier.verifies_once:  # the node sends verified chunks without reading them, which is cheaper
             return "unsupported"

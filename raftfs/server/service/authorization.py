@@ -69,6 +69,8 @@ from raftfs.server.state.reads.access import (
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.read_holds import find_held_version
 
+TOKEN_ASK_S_MAX: Final = 2.0  # how long a node waits for the latest state when it does not know a token
+
 _REVOKED: Final = "the token or certificate was revoked, or has expired"
 _TOKENS_CACHED_MAX: Final = 1024
 
@@ -330,7 +332,7 @@ class AccessControl:
         elif share is None:
             # The share may be new, so catch up before the request is rejected.
             try:
-                await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
+                await self._consensus.barrier(timeout_s=min(timeout_s, TOKEN_ASK_S_MAX))
             except RaftfsError:
                 if needs_quorum:
                     raise
@@ -406,7 +408,7 @@ class AccessControl:
         if (found := await when_cached(find)) is not None:
             return found
         try:
-            await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
+            await self._consensus.barrier(timeout_s=min(timeout_s, TOKEN_ASK_S_MAX))
         except RaftfsError as error:
             raise Unavailable(
                 f"this node does not recognize {what}, and cannot check with the leader whether it was just created: "

@@ -14,6 +14,8 @@ from raftfs.server.state.command_properties import Weight
 from raftfs.server.state.keys.deletion import is_heavy_deletion, is_light_deletion
 from raftfs.server.state.reads.entries import stat_path
 
+PREFETCH_ITEMS_MIN: Final = 8  # the keys or operations from which a command's pages are loaded before it is proposed
+
 HEAVY: Final = limits.BATCH_WEIGHT_POINTS_MAX
 MODERATE: Final = 1
 
@@ -54,7 +56,7 @@ def is_bulk(command: c.Command, reader: Reader) -> bool:
     """Return True if a command may read many scattered pages, so that ``Proposer.propose`` should prefetch them.
     The jobs that delete by age do that themselves, because they must check the clocks and read holds afterwards."""
     conditions = len(command.conditions) if type(command) is c.Transaction else 0  # they read pages, but change none
-    if count_items(command) + conditions >= limits.PREFETCH_ITEMS_MIN:
+    if count_items(command) + conditions >= PREFETCH_ITEMS_MIN:
         return True
     if type(command) is c.Transaction:
         return any(is_bulk(one, reader) for one in command.operations)

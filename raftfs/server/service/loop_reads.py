@@ -5,12 +5,14 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from raftfs import limits
 from raftfs.common.disk.cached_reads import CachedReads
 from raftfs.errors import Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader
+
+DISK_READ_THREADS: Final = 16  # load pages for the event loop; more would queue in front of the log's fsync
+DISK_READ_S_MAX: Final = 30.0  # for one such page, including the wait for a thread
 
 _REST_TIMES: Final = 200  # the scans take at most this fraction of a core
 
@@ -20,7 +22,7 @@ class LoopReads:
 
     def __init__(self, context: ServiceContext, open_reader: Callable[[], Reader]) -> None:
         self._context = context
-        self._loaders = WorkerPool(limits.DISK_READ_THREADS, "raftfs-pages")
+        self._loaders = WorkerPool(DISK_READ_THREADS, "raftfs-pages")
         self._scanner = DatabaseReaderThread(open_reader, "raftfs-resident")
         self._scanned_index = -1
         self._next_scan_s = 0.0
@@ -33,10 +35,10 @@ class LoopReads:
 
     async def _run_loader[T](self, load: Callable[[], T]) -> T:
         try:
-            async with asyncio.timeout(limits.DISK_READ_S_MAX):
+            async with asyncio.timeout(DISK_READ_S_MAX):
                 return await self._loaders.run(load)
         except TimeoutError:
-            detail = f"this node's disk did not complete a read within {limits.DISK_READ_S_MAX:g} s"
+            detail = f"this node's disk did not complete a read within {DISK_READ_S_MAX:g} s"
             raise Unavailable(detail, outcome="unknown", retry_after_s=1.0) from None  # a write may have preceded it
 
     async def scan_if_changed(self) -> None:

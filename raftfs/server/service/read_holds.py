@@ -19,6 +19,9 @@ from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.history.hold_effects import Delay
 
+READ_HOLDS_MAX: Final = 16_384  # on one node, for each kind of reader; a directory or a long path counts several times
+HELD_REVISIONS_MAX: Final = 1024  # of one node's holds before format 9, in which each is a snapshot
+
 HoldKind: TypeAlias = Literal["download", "listing", "open"]
 
 _PATH_BYTES_PER_UNIT: Final = 128  # bounds the memory, and the report to the leader
@@ -101,7 +104,7 @@ class ReadHolds:
         now_s = _now_s()
         if now_s - self._free_renewals_s.get(key, -math.inf) < _FREE_RENEWAL_INTERVAL_S:
             return False
-        lru_put(self._free_renewals_s, key, now_s, limits.READ_HOLDS_MAX)
+        lru_put(self._free_renewals_s, key, now_s, READ_HOLDS_MAX)
         return True
 
     def release(self, claim: Claim) -> None:
@@ -122,14 +125,14 @@ class ReadHolds:
 
     def revisions(self) -> tuple[int, ...]:
         """Return what a cluster before format 9 protects instead of the paths."""
-        return tuple(dict.fromkeys(claim.hold.revision for claim in self.ages_s()))[: limits.HELD_REVISIONS_MAX]
+        return tuple(dict.fromkeys(claim.hold.revision for claim in self.ages_s()))[:HELD_REVISIONS_MAX]
 
     def _begin(self, claim: Claim) -> _Lifetime | None:
         if claim in self._claims:
             return self._claims[claim]
-        if self._units[claim.kind, None] + claim.units > limits.READ_HOLDS_MAX:
+        if self._units[claim.kind, None] + claim.units > READ_HOLDS_MAX:
             return None
-        if claim.token and self._units[claim.kind, claim.token] + claim.units > limits.READ_HOLDS_MAX // 2:
+        if claim.token and self._units[claim.kind, claim.token] + claim.units > READ_HOLDS_MAX // 2:
             return None
         self._count(claim, claim.units)
         self._claims[claim] = _Lifetime(_now_s())

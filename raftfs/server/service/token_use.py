@@ -20,6 +20,9 @@ from raftfs.server.state import Reader
 from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.commands import RecordTokenUse
 
+TOKEN_USE_ASK_S: Final = 1.0  # how long a node waits for the uses that another member has noted
+TOKEN_USES_PER_COMMAND_MAX: Final = 5000
+
 _USES_RPC: Final = "token.uses"
 _decode_uses: Final = msgspec.msgpack.Decoder(dict[int, int]).decode
 
@@ -53,7 +56,7 @@ class TokenUseTracker:
             return
         await self._collect_from_peers()
         uses = iter(sorted(self._noted.items()))
-        while batch := [*islice(uses, limits.TOKEN_USES_PER_COMMAND_MAX)]:
+        while batch := [*islice(uses, TOKEN_USES_PER_COMMAND_MAX)]:
             await self._proposer.propose(RecordTokenUse(batch))
 
     def _is_supported(self) -> bool:
@@ -76,7 +79,7 @@ class TokenUseTracker:
 
     async def _ask(self, peer: str) -> dict[int, int]:
         try:
-            return _decode_uses(await self._transport.request(peer, _USES_RPC, b"", timeout_s=limits.TOKEN_USE_ASK_S))
+            return _decode_uses(await self._transport.request(peer, _USES_RPC, b"", timeout_s=TOKEN_USE_ASK_S))
         except RaftfsError, msgspec.MsgspecError:
             return {}
 

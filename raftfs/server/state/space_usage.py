@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from enum import Enum, IntFlag, auto
 from typing import Any, Final, NamedTuple
 
-from raftfs import limits
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.bucket_history import (
     Candidate,
@@ -36,6 +35,8 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.table_scan import scan_table
 from raftfs.server.state.version_tables.forgotten import has_forgotten_rows
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
+
+USAGE_SAMPLE_PIECES: Final = 50_000  # with more chunks or small files, the disk usage is estimated from a sample
 
 
 class Holder(IntFlag):
@@ -131,7 +132,7 @@ class _Sample:
 
 
 def measure_held_bytes(
-    reader: Reader, is_stored: Callable[[bytes], bool], pieces_max: int = limits.USAGE_SAMPLE_PIECES
+    reader: Reader, is_stored: Callable[[bytes], bool], pieces_max: int = USAGE_SAMPLE_PIECES
 ) -> HeldBytes:
     """Attribute the stored bytes to their holders. Count only the chunks for whose digest ``is_stored`` is true."""
     found, history = _attribute_pieces(reader, is_stored, pieces_max)
@@ -139,7 +140,7 @@ def measure_held_bytes(
 
 
 def measure_expendable_histories(
-    reader: Reader, pieces_max: int = limits.USAGE_SAMPLE_PIECES, *, disk: DiskContent = DiskContent.ALL
+    reader: Reader, pieces_max: int = USAGE_SAMPLE_PIECES, *, disk: DiskContent = DiskContent.ALL
 ) -> dict[str, list[Candidate]]:
     """Return a sample of each bucket's prunable versions, oldest first. Pruning the bucket's history up to one of them
     frees the sum of the sizes up to there on such a ``disk``."""

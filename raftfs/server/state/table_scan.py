@@ -2,11 +2,12 @@
 
 import sqlite3
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import Any
+from typing import Any, Final
 
-from raftfs import limits
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+
+USAGE_ROWS_PER_READ: Final = 20_000
 
 
 def scan_table(
@@ -24,7 +25,7 @@ def scan_table(
     while True:
         raise_if_read_cancelled()
         following = f"SELECT {key} FROM {table} WHERE {condition} ORDER BY {key} LIMIT 1 OFFSET :rows"
-        next_keys = reader.run_query(_select, following, {**bounds, **parameters(), "rows": limits.USAGE_ROWS_PER_READ})
+        next_keys = reader.run_query(_select, following, {**bounds, **parameters(), "rows": USAGE_ROWS_PER_READ})
         if not next_keys:
             yield from reader.run_query(_select, query.format(batch=condition), {**bounds, **parameters()})
             return

@@ -22,6 +22,7 @@ from anyio.streams.file import FileReadStream, FileWriteStream
 from fastapi import FastAPI, UploadFile
 
 from raftfs import AsyncClient, AsyncReadingTransaction, Client, Transaction, errors, limits
+from raftfs.client.http.spool import TRANSACTION_MEMORY_BYTES_MAX
 
 Use = Callable[[Any], Awaitable[object]]
 DATA = random.Random(1).randbytes(2 * limits.CLIENT_BLOCK_BYTES + 17).replace(b"\n", b"-")
@@ -195,7 +196,7 @@ async def test_every_call_stores_the_whole_source(place: Place, folder: str, sou
 
 @pytest.mark.parametrize("source", ["aiohttp request", "aiohttp part", "aiohttp response", "aiofiles", "anyio file"])
 async def test_memory_does_not_grow_with_the_source(place: Place, folder: str, source: str) -> None:
-    size = 4 * limits.TRANSACTION_MEMORY_BYTES_MAX
+    size = 4 * TRANSACTION_MEMORY_BYTES_MAX
 
     async def copy(file: Any) -> None:
         tracemalloc.start()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, errors, limits
-from raftfs.client.api.transfer import BatchLimit, FileBatcher
+from raftfs.client.api.transfer import CLIENT_BUNDLE_BYTES_MIN, BatchLimit, FileBatcher
 
 FILE_COUNT = 250
 
@@ -67,15 +67,15 @@ def test_batch_size_grows_while_fast_and_shrinks_when_slow() -> None:
         sent += group
         if len(group) > 1:
             batcher.limit.adapt(len(group) * size, 0.1 if number < 8 else 10.0)
-    assert lengths[:2] == [1, limits.CLIENT_BUNDLE_BYTES_MIN // size]
+    assert lengths[:2] == [1, CLIENT_BUNDLE_BYTES_MIN // size]
     assert max(lengths) == limits.CLIENT_BUNDLE_FILES_MAX
-    assert lengths[-2] == limits.CLIENT_BUNDLE_BYTES_MIN // size
+    assert lengths[-2] == CLIENT_BUNDLE_BYTES_MIN // size
     assert sorted(sent) == sorted(files)
 
 
-@pytest.mark.parametrize(("batch_bytes", "factor"), [(100, 1), (limits.CLIENT_BUNDLE_BYTES_MIN, 2)])
+@pytest.mark.parametrize(("batch_bytes", "factor"), [(100, 1), (CLIENT_BUNDLE_BYTES_MIN, 2)])
 def test_tiny_or_concurrent_batches_do_not_make_a_slow_link_look_fast(batch_bytes: int, factor: int) -> None:
     limit = BatchLimit()
     for _ in range(limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT):
         limit.adapt(batch_bytes, 0.9)
-    assert limit.bytes_max == factor * limits.CLIENT_BUNDLE_BYTES_MIN
+    assert limit.bytes_max == factor * CLIENT_BUNDLE_BYTES_MIN

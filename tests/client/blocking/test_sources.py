@@ -18,10 +18,11 @@ import pytest
 from raftfs import AsyncClient, Client, errors, limits
 from raftfs.client.api.staging import _BATCHED_BYTES_MAX
 from raftfs.client.http.body import _UNRELIABLE_SIZE_MAX
+from raftfs.client.http.spool import TRANSACTION_MEMORY_BYTES_MAX
 from raftfs.client.progress import Progress
 
 SMALL = {0, _UNRELIABLE_SIZE_MAX, limits.INLINE_BYTES_MAX, _BATCHED_BYTES_MAX, limits.BUFFERED_BODY_BYTES_MAX}
-LARGE = {limits.CHUNK_BYTES, limits.WRITTEN_PART_BYTES, limits.TRANSACTION_MEMORY_BYTES_MAX}
+LARGE = {limits.CHUNK_BYTES, limits.WRITTEN_PART_BYTES, TRANSACTION_MEMORY_BYTES_MAX}
 LARGE |= {limits.WRITTEN_PART_BYTES + limits.CLIENT_BLOCK_BYTES, limits.WRITE_BUFFERS_BYTES_MAX}
 THRESHOLDS = [*sorted(SMALL), *(pytest.param(size, marks=pytest.mark.deep) for size in sorted(LARGE))]
 
@@ -176,7 +177,7 @@ def test_transaction_without_temporary_space_commits_nothing(
         with blocking.transaction() as tx:
             tx.write(folder, [b"small"])
             with pytest.raises(FileNotFoundError, match="TMPDIR"):
-                tx.append(folder, [bytes(limits.TRANSACTION_MEMORY_BYTES_MAX)])
+                tx.append(folder, [bytes(TRANSACTION_MEMORY_BYTES_MAX)])
 
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     with pytest.raises(FileNotFoundError, match="TMPDIR"):

@@ -9,6 +9,8 @@ from aiohttp import web
 from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
+from raftfs.client.http.transport import CLIENT_SHORTCUT_S_MAX
 from raftfs.common.net.tokens import make_token
 from raftfs.common.outgoing import route_log
 from raftfs.interfaces.mount.store_client import MountClient
@@ -25,7 +27,7 @@ from tests.support.scripted_server import (
 from tests.support.three_services import until
 
 BIG = bytes(2 * 1024 * 1024)
-REQUESTS_TO_ROUTE = limits.CLIENT_SHORTCUT_REQUESTS + 1
+REQUESTS_TO_ROUTE = CLIENT_SHORTCUT_REQUESTS + 1
 
 
 class ScriptedCluster:
@@ -280,10 +282,10 @@ async def test_leader_that_serves_others_is_busy_unless_it_says_otherwise(
 async def test_client_returns_to_the_leader_of_a_slow_cluster_and_stays(site: ScriptedCluster, fs: AsyncClient) -> None:
     await site.write_until_routed(fs)
     site.leader.play(never_respond)
-    site.frontend.play(delayed(limits.CLIENT_SHORTCUT_S_MAX + 0.1))
+    site.frontend.play(delayed(CLIENT_SHORTCUT_S_MAX + 0.1))
     await fs.write("/f", b"y")
     assert not routes_directly(fs)
-    site.play(delayed(limits.CLIENT_SHORTCUT_S_MAX + 0.1))
+    site.play(delayed(CLIENT_SHORTCUT_S_MAX + 0.1))
     await asyncio.gather(*(fs.write("/f", b"y") for _ in range(REQUESTS_TO_ROUTE)))
     site.frontend.play(entry(201))
     await fs.write("/f", b"y")

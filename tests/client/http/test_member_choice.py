@@ -11,7 +11,8 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from raftfs import AsyncClient, limits
+from raftfs import AsyncClient
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.client.http.routing.member_ranking import MemberRanking
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.scripted_server import ScriptedServer, Step
@@ -70,7 +71,7 @@ async def site(tmp_path: Path) -> AsyncIterator[ProxiedCluster]:
 async def fs(site: ProxiedCluster) -> AsyncIterator[AsyncClient]:
     """A client whose next request discovers the members."""
     async with AsyncClient(site.proxies["frontend"].url) as client:
-        await site.count_reads(client, limits.CLIENT_SHORTCUT_REQUESTS - 1)
+        await site.count_reads(client, CLIENT_SHORTCUT_REQUESTS - 1)
         yield client
 
 

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftfs import AsyncClient, Slice, limits
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response, json_response
 from raftfs.interfaces.mount.store_client import MountClient
 from tests.support.scripted_server import ENTRY
@@ -67,7 +68,7 @@ async def fs(member: Member) -> AsyncIterator[AsyncClient]:
         async with asyncio.timeout(10):
             while True not in member.multiplexed:
                 await client.write("/f", b"x")
-        assert len(member.multiplexed) >= limits.CLIENT_SHORTCUT_REQUESTS
+        assert len(member.multiplexed) >= CLIENT_SHORTCUT_REQUESTS
         member.multiplexed.clear()
         yield client
 

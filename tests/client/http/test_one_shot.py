@@ -8,6 +8,7 @@ import pytest
 from raftfs import Client, limits
 from raftfs.client import stored_sessions
 from raftfs.client.http import one_shot
+from raftfs.client.http.one_shot import ANSWER_HEAD_BYTES_MAX, CLIENT_PLAIN_S_MAX
 from tests.support.scripted_server import ScriptedServer, problem, raw
 
 TOKEN = "raftfs_" + 43 * "x"
@@ -85,7 +86,7 @@ def test_sends_the_same_requests_as_the_full_client(
     with Client() as client:
         assert list(client.list("/ä b")) == []
     for ours, theirs in zip(scripted_aside.seen[::2], scripted_aside.seen[1::2], strict=True):
-        assert 0 < float(ours.headers.pop("Raftfs-Timeout")) < limits.CLIENT_PLAIN_S_MAX
+        assert 0 < float(ours.headers.pop("Raftfs-Timeout")) < CLIENT_PLAIN_S_MAX
         assert theirs.headers.pop("Raftfs-Timeout")
         assert ours == theirs
     assert len(scripted_aside.seen) == 4
@@ -110,7 +111,7 @@ def test_sends_the_same_requests_as_the_full_client(
         VALID_RESPONSE.replace(b'ETag: "r7"\r\n', b""),
         VALID_RESPONSE.replace(b'"r7"', b'W/"r7"'),
         VALID_RESPONSE.replace(b"Raftfs-Revision: 9\r\n", b""),
-        b"HTTP/1.1 200 OK\r\n" + b"x" * (limits.ANSWER_HEAD_BYTES_MAX + limits.WRITE_SLICE_BYTES),
+        b"HTTP/1.1 200 OK\r\n" + b"x" * (ANSWER_HEAD_BYTES_MAX + limits.WRITE_SLICE_BYTES),
     ],
 )
 def test_falls_back_for_an_unusual_response(scripted_aside: ScriptedServer, answer: bytes) -> None:

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from raftfs import AsyncClient
-from raftfs.limits import CLIENT_UNACKED_S
+from raftfs.client.http.channel import CLIENT_UNACKED_S
 from tests.support.scripted_server import ScriptedServer, entry
 
 _FOREVER_S = 1000.0

@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from raftfs.client.http.uploading.upload_relay import RelayedBody
+from raftfs.client.http.uploading.upload_relay import RELAYED_PARTS_BYTES_MAX, RelayedBody
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.limits import PART_BYTES_MIN, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.limits import PART_BYTES_MIN, SLOW_CLIENT_BLOCK_BYTES
 
 PART_BYTES = RELAYED_PARTS_BYTES_MAX // 2
 SAMPLE = bytes(SLOW_CLIENT_BLOCK_BYTES)

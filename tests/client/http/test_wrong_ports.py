@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftfs import AsyncClient, Client, LocalCluster, errors, limits
+from raftfs import AsyncClient, Client, LocalCluster, errors
 from raftfs.client.http import responses
 from raftfs.client.http.routing import first_contact
+from raftfs.client.http.routing.first_contact import CLIENT_FIRST_CONTACT_S_MAX
 from raftfs.client.options import DefaultDeadline
 from raftfs.testing.ports import free_ports
 
@@ -36,7 +37,7 @@ async def test_only_a_call_without_a_timeout_or_an_earlier_response_gives_up(clu
     peer = f"http://{cluster.peer('n1')}"
     first_contact._responded.difference_update((unused, peer))  # earlier tests may have used these ports
     first_contact.record_response(restarting)
-    longer_s = limits.CLIENT_FIRST_CONTACT_S_MAX + 1.5
+    longer_s = CLIENT_FIRST_CONTACT_S_MAX + 1.5
 
     async def fail(client: AsyncClient, timeout: float | None = None) -> str:
         async with client:

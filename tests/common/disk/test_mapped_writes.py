@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.common.disk.space import Space
-from raftfs.limits import RESERVE_PIECE_BYTES
+from raftfs.common.disk.space import RESERVE_PIECE_BYTES, Space
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.small_disks import settle, small_disk
 

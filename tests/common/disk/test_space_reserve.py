@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.common.disk.space import Space
+from raftfs.common.disk.space import RESERVE_FILES, RESERVE_PIECE_BYTES, Space
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.errors import StorageFull
-from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX, RESERVE_FILES, RESERVE_PIECE_BYTES
+from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.node import Node
 from raftfs.testing.ports import free_ports

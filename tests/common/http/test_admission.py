@@ -18,6 +18,7 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.uploading.upload_relay import RELAYED_START_S_MAX
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
@@ -187,7 +188,7 @@ async def test_gateway_passes_on_the_lasting_rejection_of_a_new_upload(site: Sit
 
     site.fill(RequestClass.LARGE_WRITE)
     site.app.is_transferring = True  # otherwise the server counts as stalled, and the attempt ends before its rejection
-    async with GatewayClient(site.url, direct=False) as store, asyncio.timeout(3 * limits.RELAYED_START_S_MAX):
+    async with GatewayClient(site.url, direct=False) as store, asyncio.timeout(3 * RELAYED_START_S_MAX):
         with pytest.raises(Overloaded):
             await store.stage_upload("a" * 32, "/a", pieces(), 2_000_000)
 

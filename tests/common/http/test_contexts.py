@@ -8,9 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from raftfs import limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
+from raftfs.common.outgoing.multiplexing import FRAMED_WINDOW_BYTES_MIN, MultiplexedConnection, MultiplexedPool
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
 from tests.support.raw_http import request
 
@@ -70,7 +69,7 @@ async def test_connection_inherits_nothing_from_the_request_that_opened_it(multi
 
 
 async def test_abandoned_request_leaves_nothing_in_the_frame_window(multiplexed: MultiplexedConnection) -> None:
-    size = limits.FRAMED_WINDOW_BYTES_MIN
+    size = FRAMED_WINDOW_BYTES_MIN
     abandoned = asyncio.create_task(multiplexed.request("PUT", "/v1/files/unanswered", {}, bytes(size)))
     await asyncio.sleep(0)
     assert not multiplexed.can_send_body(size)

@@ -10,14 +10,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftfs.common.http import HttpServer
-from raftfs.common.http.connections.socket_reader import SocketReader
-from raftfs.limits import (
-    BODY_PIECE_BYTES_MAX,
-    BODY_READ_AHEAD_BYTES_MAX,
-    LARGE_PIECE_BODIES_MAX,
-    PLAIN_WAIT_S_MAX,
-    WRITE_SLICE_BYTES,
-)
+from raftfs.common.http.connections.socket_reader import LARGE_PIECE_BODIES_MAX, SocketReader
+from raftfs.limits import BODY_PIECE_BYTES_MAX, BODY_READ_AHEAD_BYTES_MAX, PLAIN_WAIT_S_MAX, WRITE_SLICE_BYTES
 from tests.common.http.echo_server import BODY, EchoApp, url
 from tests.support.raw_http import read_response, request, send_raw
 

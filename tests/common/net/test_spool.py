@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftfs.common.disk.spill import SPILL_POOL
+from raftfs.common.disk.spill import SPILL_POOL, SPILL_THREADS
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.spool import ALL_SPOOLS, Spool
@@ -22,7 +22,6 @@ from raftfs.limits import (
     SLOW_CLIENT_BLOCK_BYTES,
     SPILL_FILE_BYTES_MAX,
     SPILL_FREE_BYTES_MIN,
-    SPILL_THREADS,
     SPOOL_MEMORY_BYTES_MAX,
     WRITE_SLICE_BYTES,
 )

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 import pytest
 
 from raftfs import limits
+from raftfs.client.http.uploading.upload_relay import RELAYED_PARTS_BYTES_MAX
 from raftfs.common.http import HttpMetrics
 from raftfs.common.http.rate_limits import AddressRateLimiter, RateLimiter
 from raftfs.common.net.semaphore import WeightedSemaphore
@@ -13,6 +14,8 @@ from raftfs.common.workers import Budget, Gauge, Worker, WorkerGroup, per_worker
 from raftfs.common.workers.group import running_as
 from raftfs.common.workers.time_table import SharedTimeTable
 from raftfs.errors import TooManyRequests
+from raftfs.server.frontend.resumable_put import PARTS_BYTES_MAX
+from raftfs_cli.process.resources import AUTOMATIC_WORKERS_MAX
 
 
 def create_workers(count: int) -> Sequence[Worker]:
@@ -42,9 +45,9 @@ def test_greedy_workers_stay_within_the_total_and_each_keeps_its_reserve() -> No
 
 
 def test_reserves_of_the_default_number_of_workers_fit_the_largest_requests() -> None:
-    shares = 2 * limits.AUTOMATIC_WORKERS_MAX
+    shares = 2 * AUTOMATIC_WORKERS_MAX
     assert limits.BUFFERED_BODIES_BYTES_MAX // shares >= limits.CHUNK_BYTES
-    assert min(limits.RELAYED_PARTS_BYTES_MAX, limits.PARTS_BYTES_MAX) // shares >= limits.PART_BYTES_MIN
+    assert min(RELAYED_PARTS_BYTES_MAX, PARTS_BYTES_MAX) // shares >= limits.PART_BYTES_MIN
 
 
 async def test_semaphore_counts_other_workers_but_never_waits_for_them() -> None:

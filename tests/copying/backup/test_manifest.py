@@ -6,8 +6,8 @@ from collections.abc import Callable
 import pytest
 from blake3 import blake3
 
-from raftfs import limits
 from raftfs.copying.backup.archive.manifest import (
+    MANIFEST_LINE_CHUNKS_MAX,
     BackupChunk,
     DirectoryLine,
     EntryLine,
@@ -40,7 +40,7 @@ def directory_line(path: str) -> DirectoryLine:
 ITEMS: list[EntryLine] = [
     directory_line("/"),
     directory_line("/a"),
-    file_line("/a/big", [BackupChunk(digest(n), 7) for n in range(2 * limits.MANIFEST_LINE_CHUNKS_MAX + 1)]),
+    file_line("/a/big", [BackupChunk(digest(n), 7) for n in range(2 * MANIFEST_LINE_CHUNKS_MAX + 1)]),
     directory_line("/a/sub"),
     file_line("/a/sub/x", [BackupChunk(digest(0), 3, digest(1), 4)]),
     file_line("/a-", []),

@@ -11,12 +11,13 @@ from typing import NamedTuple
 
 import pytest
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.common import encryption
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.copying import backup
+from raftfs.server.api.cluster.configuration import CONFIGURATION_PAGE_RECORDS_MAX
 from tests.copying.backup.builders import read_local_files
 from tests.copying.portable.conftest import Clusters
 from tests.support.host_resources import skip_unsupported
@@ -137,7 +138,7 @@ async def test_secrets_can_be_added_later_and_replace_nothing(tmp_path: Path, cl
     await assert_access_works(clusters, new, secrets)
 
 
-@pytest.mark.parametrize("more", [0, pytest.param(limits.CONFIGURATION_PAGE_RECORDS_MAX, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("more", [0, pytest.param(CONFIGURATION_PAGE_RECORDS_MAX, marks=pytest.mark.deep)])
 async def test_the_age_program_decrypts_the_secrets(tmp_path: Path, clusters: Clusters, more: int) -> None:
     if shutil.which("age") is None:
         skip_unsupported("age is not installed: see scripts/packages.sh")

@@ -38,6 +38,7 @@ from raftfs.models.configuration import (
     RulesRecord,
     TokenRecord,
 )
+from raftfs.server.api.cluster.configuration import CONFIGURATION_PAGE_RECORDS_MAX
 from tests.copying.portable.conftest import Clusters
 
 POLICY = (
@@ -368,7 +369,7 @@ async def test_poller_exports_again_only_after_a_change(clusters: Clusters) -> N
 
 async def test_export_continues_across_pages(clusters: Clusters) -> None:
     source = await clusters.start("a")
-    names = [f"/b{number:05}" for number in range(limits.CONFIGURATION_PAGE_RECORDS_MAX + 1)]
+    names = [f"/b{number:05}" for number in range(CONFIGURATION_PAGE_RECORDS_MAX + 1)]
     for start in range(0, len(names), limits.TRANSACTION_OPERATIONS_MAX):
         async with source.transaction() as transaction:
             for name in names[start : start + limits.TRANSACTION_OPERATIONS_MAX]:

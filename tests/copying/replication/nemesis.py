@@ -23,6 +23,7 @@ from pathlib import Path
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import read_status
+from raftfs.copying.replication.retry_loop import REPLICATOR_LEASE_S
 from raftfs.testing.processes import raftfs_command, raftfs_environment, spawn
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, StandbyChecker, add_random_operation, read_tree
 from tests.fault_injection.nemesis.faults import Nemesis
@@ -264,7 +265,7 @@ class TwoSiteRun:
         victims = [*self._replicators.values()]
         network.add_drop_rules(drops)
         if kind == "freeze":  # for longer than the lease, so that it resumes while its successor runs
-            victims, lasts_s = await self._lease_holders(target), limits.REPLICATOR_LEASE_S + lasts_s
+            victims, lasts_s = await self._lease_holders(target), REPLICATOR_LEASE_S + lasts_s
         for process in victims if kind in ("kill", "freeze") else ():
             process.send(signal.SIGKILL if kind == "kill" else signal.SIGSTOP)
         for host in REPLICATORS:

@@ -18,6 +18,7 @@ from raftfs.copying.replication.files.contents import SourceReader
 from raftfs.copying.replication.lock_matching import ObjectLockMatcher
 from raftfs.copying.replication.target import Standby
 from raftfs.models.lifecycle import Lifecycle, LifecycleRule
+from raftfs.server.state.rules import LOCKED_ENTRY_COST_COPIES
 from tests.copying.replication.clusters import interrupt_large_change, read_files
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, catch_up, read_tree
 
@@ -242,7 +243,7 @@ async def test_directory_that_is_too_large_for_one_request_under_object_lock_is_
     await source.rename("/worm/12", "/worm/moved")
     await catch_up(sites)
     tree = await read_tree(source)
-    assert len(tree) * limits.LOCKED_ENTRY_COST_COPIES > limits.COPY_ENTRIES_MAX
+    assert len(tree) * LOCKED_ENTRY_COST_COPIES > limits.COPY_ENTRIES_MAX
     assert await read_tree(target) == tree
     await source.remove("/worm/moved", recursive=True)
     await catch_up(sites)

@@ -13,7 +13,8 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import NotFound, RaftfsError, StorageFull
-from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS, PACK_BYTES_MAX
+from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS
+from raftfs.server.state.storage.pack_writer import PACK_BYTES_MAX
 from tests.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
 
 _FREE_BYTES: Final = 128 * 1024 * 1024

@@ -18,9 +18,8 @@ from typing import Any, Final, TextIO
 import msgspec
 
 from raftfs.common.disk import fsync
-from raftfs.config import MemberConfig, NodeConfig, RaftTimes
+from raftfs.config import COLLECT_PERIOD_S_DEFAULT, MemberConfig, NodeConfig, RaftTimes
 from raftfs.errors import CorruptData
-from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.server.consensus import Configuration
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents

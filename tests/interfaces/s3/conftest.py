@@ -13,10 +13,9 @@ from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.common.net.tokens import digest_of, make_token
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.config import AuthConfig, MemberConfig, RaftTimes
+from raftfs.config import COLLECT_PERIOD_S_DEFAULT, AuthConfig, MemberConfig, RaftTimes
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
 

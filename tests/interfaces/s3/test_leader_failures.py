@@ -17,7 +17,8 @@ from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from raftfs import LocalCluster, limits
+from raftfs import LocalCluster
+from raftfs.client.http.uploading.upload_relay import RELAYED_PARTS_BYTES_MAX
 
 pytestmark = pytest.mark.cluster
 
@@ -53,7 +54,7 @@ def put_stream(s3: Any, bucket: str, pieces: Iterator[bytes], size: int, md5: by
 
 @pytest.mark.deep
 def test_large_put_survives_a_leader_failure_in_its_second_part(cluster: LocalCluster) -> None:
-    s3, data = connect(cluster, 1), os.urandom(limits.RELAYED_PARTS_BYTES_MAX // 2 + 30_000_000)
+    s3, data = connect(cluster, 1), os.urandom(RELAYED_PARTS_BYTES_MAX // 2 + 30_000_000)
     s3.create_bucket(Bucket="relayed")
     leader = cluster.leader()
 

@@ -23,6 +23,7 @@ from raftfs import limits
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.tls import frontend_credentials
 from raftfs.common.revisions import StoreRevision
@@ -356,7 +357,7 @@ def test_only_long_reads_are_local_without_concurrency(site: Site) -> None:
 def test_key_that_only_downloads_gets_local_reads_after_a_few_requests(site: Site) -> None:
     with gateway(site.cluster, site.cluster.data_dir("n1")) as url:
         new = site._replace(beside=url)
-        for _ in range(limits.CLIENT_SHORTCUT_REQUESTS // 2):
+        for _ in range(CLIENT_SHORTCUT_REQUESTS // 2):
             before = site.node_reads()
             assert new.get("/bucket/large") == LARGE
             if site.node_reads() == before:

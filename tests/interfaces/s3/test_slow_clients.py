@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from raftfs import limits
+from raftfs.common.net.client_pace import STEADY_CLIENT_PAUSE_S_MAX
 from tests.interfaces.s3.conftest import Endpoint
 from tests.support.slow_http import start_request, wait_until_spilled
 
@@ -52,7 +53,7 @@ def test_stalled_parts_of_a_multipart_upload(endpoint: Endpoint, s3: Any, bucket
             url = signer.generate_presigned_url("upload_part", Params={**target, "PartNumber": number})
             uploads[number] = start_request(stack, "PUT", url, {}, len(data))
             uploads[number].send(data[:SENT_AT_ONCE])
-        time.sleep(1.2 * limits.STEADY_CLIENT_PAUSE_S_MAX)
+        time.sleep(1.2 * STEADY_CLIENT_PAUSE_S_MAX)
         wait_until_spilled(spools=2 * len(uploads))
         for number, upload in uploads.items():
             upload.send(contents[number][SENT_AT_ONCE:])

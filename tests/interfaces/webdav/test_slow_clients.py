@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from urllib.parse import urljoin
 
 from raftfs import limits
+from raftfs.common.net.client_pace import STEADY_CLIENT_PAUSE_S_MAX
 from tests.interfaces.webdav.conftest import DavClient, DavCluster
 from tests.support.slow_http import start_request, wait_until_spilled
 
@@ -35,7 +36,7 @@ def test_stalled_transfers_of_each_kind(cluster: DavCluster, drive: DavClient, f
             for url, headers in ((f"{drive.url}{folder}/video", drive.headers), (link, {}))
         ]
         starts = [download.read(1000) for download in downloads]
-        time.sleep(1.2 * limits.STEADY_CLIENT_PAUSE_S_MAX)
+        time.sleep(1.2 * STEADY_CLIENT_PAUSE_S_MAX)
         wait_until_spilled(spools=4)  # the long WebDAV upload has one on the gateway and one on the node
         for start, download in zip(starts, downloads, strict=True):
             assert start + download.read() == DATA

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from raftfs.limits import KEEP_ALIVE_S
+from raftfs.common.http.server import KEEP_ALIVE_S
 from tests.server.api.calls import ApiDriver
 from tests.support.raw_http import RawResponse, read_response, request, send_raw
 

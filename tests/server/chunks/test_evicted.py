@@ -9,6 +9,7 @@ import pytest
 from raftfs import limits
 from raftfs.common.disk.space import Space, Volume
 from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.chunks.evicted import TRIMMED_S
 from tests.server.chunks.store_probes import DATA, DIGEST, GRACE_S, Clock, chunk_file, collect, system_calls
 
 
@@ -131,9 +132,9 @@ def put_and_evict(store: ChunkStore, *contents: bytes) -> list[Path]:
 def test_evicted_replicas_expire_after_a_day_by_their_mtime(store: ChunkStore, tmp_path: Path) -> None:
     old, young, future = put_and_evict(store, b"old", b"young", b"future")
     now_s = time.time()
-    os.utime(old, (now_s, now_s - limits.TRIMMED_S - 1))
-    os.utime(young, (now_s, now_s - limits.TRIMMED_S + 60))
-    os.utime(future, (now_s, now_s + 10 * limits.TRIMMED_S))
+    os.utime(old, (now_s, now_s - TRIMMED_S - 1))
+    os.utime(young, (now_s, now_s - TRIMMED_S + 60))
+    os.utime(future, (now_s, now_s + 10 * TRIMMED_S))
     again = ChunkStore(tmp_path / "chunks")
     assert again.evicted.delete_expired_or_excess() == 1
     assert set(again.evicted.directory.iterdir()) == {young, future}

@@ -16,6 +16,7 @@ from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.errors import DigestMismatch, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, GarbageCollectionReport, hash_chunk
+from raftfs.server.chunks.store import QUARANTINED_CHUNKS_MAX
 from tests.server.chunks.store_probes import DATA, DIGEST, GRACE_S, Clock, chunk_file, collect, system_calls
 from tests.support.host_resources import skip_unsupported
 
@@ -162,7 +163,7 @@ def test_quarantined_files_are_retained_while_they_may_be_the_only_replica(store
         with pytest.raises(ChunkCorrupt):
             store.get(digest)
     store.put(repaired, contents[1])
-    for number in range(limits.QUARANTINED_CHUNKS_MAX - 1):
+    for number in range(QUARANTINED_CHUNKS_MAX - 1):
         (aside / hash_chunk(str(number).encode()).hex()).write_bytes(b"newer")
     collect(store, needed, repaired)
     left = {bytes.fromhex(file.name) for file in aside.iterdir()}

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.common.limit_waits import waits_at
 from raftfs.errors import Unavailable
 from raftfs.server.consensus import FollowerBehind, MovableRead
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.messages import ReadIndexAnswer
+from raftfs.server.consensus.read_barrier import READ_LAG_S_MAX
 from tests.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from tests.server.consensus.harness.members import MemberGroup, running_members
 
@@ -126,7 +126,7 @@ def test_movable_read_leaves_a_follower_that_is_behind(tmp_path: Path) -> None:
         for _ in range(3):  # only the first one waits
             with pytest.raises(FollowerBehind), MovableRead():
                 await group.nodes[follower].barrier(timeout_s=10)
-        assert now_s() - started_s < 2 * limits.READ_LAG_S_MAX
+        assert now_s() - started_s < 2 * READ_LAG_S_MAX
         assert waits.total_s() > before_s
 
     simulate(tmp_path, scenario)

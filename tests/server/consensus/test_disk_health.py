@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftfs.limits import DISK_HANG_TIMEOUTS_MAX
 from raftfs.server.consensus.core.leadership_transfer import LeadershipTransfer
+from raftfs.server.consensus.disk_health import DISK_HANG_TIMEOUTS_MAX
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 
 STEP_S = 0.01

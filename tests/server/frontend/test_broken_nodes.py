@@ -12,7 +12,7 @@ import pytest
 
 from raftfs.common.http import HttpServer
 from raftfs.common.outgoing import route_log
-from raftfs.limits import PART_BYTES_MAX
+from raftfs.common.outgoing.upload_spool import PART_BYTES_MAX
 from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.app import FrontendApp
 from raftfs.server.frontend.upstream import Upstream

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from raftfs import limits
 from raftfs.server.frontend import NodeDirectory
+from raftfs.server.frontend.node_directory import READS_AHEAD_MAX
 from raftfs.server.frontend.upstream import Upstream
 from tests.support.scripted_server import ScriptedServer
 
@@ -59,11 +59,11 @@ async def test_followers_get_the_reads_that_would_queue_at_the_leader() -> None:
     directory = NodeDirectory(Upstream(), [leader, follower])
     directory.note_leader_hint(leader)
     picked = []
-    for _ in range(2 * limits.READS_AHEAD_MAX):
+    for _ in range(2 * READS_AHEAD_MAX):
         picked.append(directory.pick_read_node(set(), prefer_leader=True))
         directory.add_reads_in_flight(picked[-1], 1)
-    assert follower not in picked[: limits.READS_AHEAD_MAX]
-    assert picked.count(follower) == limits.READS_AHEAD_MAX // 2
+    assert follower not in picked[:READS_AHEAD_MAX]
+    assert picked.count(follower) == READS_AHEAD_MAX // 2
 
 
 class SlowServer(ScriptedServer):

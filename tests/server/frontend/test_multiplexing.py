@@ -13,6 +13,7 @@ from raftfs import errors, limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response, json_response
 from raftfs.common.http.body import RequestBody
 from raftfs.common.outgoing.buffered_response import BufferedResponse
+from raftfs.common.outgoing.multiplexing import FRAMED_WINDOW_BYTES_MIN
 from raftfs.common.outgoing.sessions import read_body
 from raftfs.common.protocol.multiplexing_protocol import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
 from raftfs.server.frontend.upstream import RequestHead, Upstream
@@ -98,7 +99,7 @@ class SizedNode:
     """Accepts and returns bodies that exceed the initial frame window, over a link that takes ``delay_s`` for each."""
 
     has_audit_log, deadline_s = False, 60.0
-    content = bytes(2 * limits.FRAMED_WINDOW_BYTES_MIN)
+    content = bytes(2 * FRAMED_WINDOW_BYTES_MIN)
 
     def __init__(self, delay_s: float) -> None:
         self.metrics, self._delay_s = HttpMetrics(), delay_s

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
+from raftfs.common.outgoing.upload_spool import PART_BYTES_MAX
 from raftfs.common.protocol.upload_names import private_owner
-from raftfs.limits import PART_BYTES_MAX
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode

@@ -13,7 +13,7 @@ import pytest
 from raftfs import limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.net.spool import ALL_SPOOLS
-from raftfs.server.frontend.resumable_put import PART_MEMORY
+from raftfs.server.frontend.resumable_put import PART_MEMORY, PARTS_BYTES_MAX
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.frontend.conftest import OpenFrontend
 from tests.support.slow_http import start_request
@@ -51,8 +51,8 @@ async def test_slow_upload_is_resumed_from_the_disk_at_a_new_leader(
 ) -> None:
     async def slow_body() -> AsyncIterator[bytes]:
         yield DATA[:3_000_000]
-        await until(lambda: PART_MEMORY.free_bytes < limits.PARTS_BYTES_MAX)
-        await until(lambda: PART_MEMORY.free_bytes == limits.PARTS_BYTES_MAX)
+        await until(lambda: PART_MEMORY.free_bytes < PARTS_BYTES_MAX)
+        await until(lambda: PART_MEMORY.free_bytes == PARTS_BYTES_MAX)
         await until(lambda: ALL_SPOOLS.memory_bytes < 2 * limits.SLOW_CLIENT_BLOCK_BYTES)
         cluster.log.set_leader("n2")
         await cluster.nodes["n1"].stop()

@@ -10,11 +10,11 @@ import msgspec
 import pytest
 import tomli_w
 
-from raftfs import limits
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.offline.recovery import Survey
 from raftfs.server.state.commands import MakeDirectory, SetPlacement
+from raftfs_cli.commands.admin.recover import RECOVERY_LINES_MAX
 from raftfs_cli.main import run
 from tests.server.offline.interrupted_recovery import SYNCS_TO_DECIDE, check_recovered, interrupt
 from tests.server.offline.stopped_nodes import (
@@ -82,14 +82,14 @@ def test_dry_run_lists_lost_data_and_reports_no_uncommitted_entries(recover: Run
 
 def test_long_lists_are_truncated_in_text_but_complete_in_json(recover: RunRecover, tmp_path: Path) -> None:
     with closing(build_node(tmp_path / "n3")) as log:
-        for number in range(limits.RECOVERY_LINES_MAX + 5):
+        for number in range(RECOVERY_LINES_MAX + 5):
             log.add(MakeDirectory(f"/d{number:02}"), applied=False)
     text = recover("--data-dir", tmp_path / "n3", "--dry-run").out
-    assert text.count("create directory") == limits.RECOVERY_LINES_MAX
+    assert text.count("create directory") == RECOVERY_LINES_MAX
     assert "and 5 more (use --json to list all)" in text
     found = json.loads(recover("--data-dir", tmp_path / "n3", "--dry-run", "--json").out)
     assert [change["paths"] for change in found["open_changes"]] == [
-        [f"/d{number:02}"] for number in range(limits.RECOVERY_LINES_MAX + 5)
+        [f"/d{number:02}"] for number in range(RECOVERY_LINES_MAX + 5)
     ]
 
 

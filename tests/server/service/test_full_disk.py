@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from raftfs import errors, limits
 from raftfs.common.disk.space import Space
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.cluster.disk_capacity import needs_free_space
+from raftfs.server.service.cluster.disk_capacity import SPACE_SILENCES_MAX, needs_free_space
 from raftfs.server.service.repair.log_retention import LogRetention
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import BackgroundTasks
@@ -279,7 +279,7 @@ async def test_full_member_uses_half_its_reserve_for_small_files_while_another_i
         space.reserve_bytes = 150 * 2**20  # configured, and far below the default for such a disk
         make_disks_full(three, "n2")
         three.network.down.add("n3")
-        for _ in range(limits.SPACE_SILENCES_MAX):
+        for _ in range(SPACE_SILENCES_MAX):
             await poll_free_space(three)
         await three.put("/f", b"small")
         await three.leader.proposer.propose(MakeDirectory("/d"))

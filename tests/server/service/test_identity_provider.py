@@ -18,8 +18,15 @@ from raftfs import errors, limits
 from raftfs.config import ProviderConfig
 from raftfs.models.sign_in import AuthorizationCode
 from raftfs.server.service.sign_in.claims import Claims, claim_values
-from raftfs.server.service.sign_in.provider import IdentityProvider
-from raftfs.server.service.sign_in.rejections import summarize_claims
+from raftfs.server.service.sign_in.provider import (
+    PROVIDER_CACHE_S,
+    PROVIDER_RELOAD_S_MIN,
+    PROVIDER_REQUESTS_PER_S_MAX,
+    PROVIDER_RETRY_S,
+    PROVIDER_STALE_S_MAX,
+    IdentityProvider,
+)
+from raftfs.server.service.sign_in.rejections import REJECTED_CLAIMS_BYTES_MAX, summarize_claims
 from raftfs.server.service.sign_in.verification import Jwt
 from tests.support.issuer import CLIENT_ID, DISCOVERY, Issuer, new_key
 
@@ -107,10 +114,10 @@ async def test_keys_are_rotated_and_reloads_are_rate_limited(issuer: Issuer) -> 
     with pytest.raises(errors.InvalidJwt, match="signature"):
         await node.verify()
     assert issuer.requests == [DISCOVERY, "/keys"] * 2
-    node.now_s += limits.PROVIDER_RELOAD_S_MIN
+    node.now_s += PROVIDER_RELOAD_S_MIN
     await node.verify()
     del issuer.keys[0]
-    node.now_s += limits.PROVIDER_CACHE_S
+    node.now_s += PROVIDER_CACHE_S
     with pytest.raises(errors.InvalidJwt, match="signature"):
         await node.verify(old)
 
@@ -118,18 +125,18 @@ async def test_keys_are_rotated_and_reloads_are_rate_limited(issuer: Issuer) -> 
 async def test_cached_keys_bridge_an_outage_for_a_limited_time(issuer: Issuer) -> None:
     node = Node(issuer)
     await node.verify()
-    issuer.replies[DISCOVERY], node.now_s = (503, {}), limits.PROVIDER_CACHE_S
+    issuer.replies[DISCOVERY], node.now_s = (503, {}), PROVIDER_CACHE_S
     for _ in range(3):
         await node.verify()
     for failing in (node.provider.discover(allow_stale=False), node.verify(issuer.jwt(key=new_key()))):
         with pytest.raises(errors.ProviderUnavailable, match="status 503"):
             await failing
     assert issuer.requests.count(DISCOVERY) == 2
-    node.now_s = limits.PROVIDER_STALE_S_MAX
+    node.now_s = PROVIDER_STALE_S_MAX
     with pytest.raises(errors.ProviderUnavailable, match="status 503"):
         await node.verify()
     issuer.replies.clear()
-    node.now_s += limits.PROVIDER_RETRY_S
+    node.now_s += PROVIDER_RETRY_S
     await node.verify()
 
 
@@ -148,7 +155,7 @@ async def test_invalid_responses_make_the_provider_unavailable(issuer: Issuer) -
         ("/token", (200, {"access_token": "access"}), "id_token"),
         ("/token", (400, b"Bad Request"), "status 400"),
     ]:
-        issuer.replies, node.now_s = {path: reply}, node.now_s + limits.PROVIDER_RETRY_S
+        issuer.replies, node.now_s = {path: reply}, node.now_s + PROVIDER_RETRY_S
         with pytest.raises(errors.ProviderUnavailable, match=message):
             await node.redeem()
     assert "/moved" not in issuer.requests
@@ -237,7 +244,7 @@ async def test_code_works_only_for_its_own_flow(issuer: Issuer) -> None:
 
 async def test_requests_to_the_provider_are_rate_limited(issuer: Issuer) -> None:
     node = Node(issuer)
-    for _ in range(limits.PROVIDER_REQUESTS_PER_S_MAX):
+    for _ in range(PROVIDER_REQUESTS_PER_S_MAX):
         await node.provider.start_device_flow()
     with pytest.raises(errors.TooManyRequests):
         await node.redeem()
@@ -255,7 +262,7 @@ async def test_client_secret_is_read_from_its_file(issuer: Issuer, tmp_path: Pat
         with pytest.raises(error, match=message):
             await node.redeem()
         (tmp_path / "secret").write_text(secret + "\n")
-        node.now_s += limits.PROVIDER_CACHE_S
+        node.now_s += PROVIDER_CACHE_S
     await node.redeem()
 
 
@@ -310,7 +317,7 @@ def test_summary_of_claims_is_bounded_and_keeps_those_of_bindings() -> None:
     summary, is_truncated = summarize_claims(claims, {"access.roles"})
     assert is_truncated
     assert list(summary) == ["access.roles", "many"]
-    assert sum(map(len, summary["many"])) < limits.REJECTED_CLAIMS_BYTES_MAX
+    assert sum(map(len, summary["many"])) < REJECTED_CLAIMS_BYTES_MAX
 
 
 @pytest.mark.parametrize(

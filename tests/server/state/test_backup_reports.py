@@ -1,8 +1,8 @@
 """The reports of backups in the replicated state."""
 
-from raftfs import limits
 from raftfs.server.state.commands import Code, ReportBackup, SetClock
 from raftfs.server.state.files.backup_reports import load_backup_reports
+from raftfs.server.state.rules import BACKUP_REPORTS_MAX
 from tests.server.state.driver import Driver
 
 
@@ -11,7 +11,7 @@ def started(driver: Driver) -> dict[str, int]:
 
 
 def test_newest_destinations_are_kept_with_the_start_of_their_last_backup(driver: Driver) -> None:
-    names = [f"disk {number}" for number in range(limits.BACKUP_REPORTS_MAX + 1)]
+    names = [f"disk {number}" for number in range(BACKUP_REPORTS_MAX + 1)]
     for name in [*names[:-1], names[0], names[-1]]:
         driver.now_ms += 60_000
         assert driver.do(ReportBackup(name, 1, 2, 3, 5000)).code is Code.OK

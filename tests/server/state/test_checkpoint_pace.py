@@ -9,6 +9,7 @@ from raftfs import limits
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state.commands import Code, CommitFile, Envelope, encode
+from raftfs.server.state.upkeep.checkpoint_pacing import STATE_ENTRY_CALM_BYTES, STATE_WAL_CALM_BYTES
 from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import Driver
 
@@ -30,7 +31,7 @@ def test_wal_grows_only_if_checkpoints_are_fast(driver: Driver, checkpoint_s: fl
 
 @pytest.mark.parametrize(
     ("size", "bytes_max"),
-    [(limits.STATE_ENTRY_CALM_BYTES // 2, limits.STATE_WAL_CALM_BYTES), (60_000, limits.STATE_WAL_BYTES)],
+    [(STATE_ENTRY_CALM_BYTES // 2, STATE_WAL_CALM_BYTES), (60_000, limits.STATE_WAL_BYTES)],
     ids=["small entries", "large entries"],
 )
 def test_wal_is_emptied_at_its_limit(driver: Driver, size: int, bytes_max: int) -> None:

@@ -5,11 +5,11 @@ from collections import Counter
 
 import pytest
 
-from raftfs import limits
 from raftfs.server.state import commands
 from raftfs.server.state.commands import ChunkRef, Command
 from raftfs.server.state.reads.chunks import total_chunk_bytes
 from raftfs.server.state.space_usage import Holder, measure_held_bytes
+from raftfs.server.state.table_scan import USAGE_ROWS_PER_READ
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.queries.chunked_files import put, upload
 
@@ -108,7 +108,7 @@ def test_chunks_that_are_stored_elsewhere_do_not_count(driver: Driver) -> None:
     assert measure_held_bytes(driver.reader, lambda digest: digest == chunk(2).digest).chunks == {FILE: 20}
 
 
-@pytest.mark.parametrize("count", [2000, pytest.param(limits.USAGE_ROWS_PER_READ * 3 // 4, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("count", [2000, pytest.param(USAGE_ROWS_PER_READ * 3 // 4, marks=pytest.mark.deep)])
 def test_large_store_is_estimated_from_a_sample_and_read_in_batches(driver: Driver, count: int) -> None:
     for name in ("live", "deleted", "also-live"):
         refs = [ChunkRef(hashlib.sha256(f"{name}{number}".encode()).digest(), 100) for number in range(count)]

@@ -11,6 +11,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftfs import limits
+from raftfs.server.state.rules import (
+    AUTHORSHIP_PASS_RUNS_MIN,
+    IDEMPOTENCY_KEYS_MIN,
+    LIFECYCLE_CLOCK_STEPS_MAX,
+    LIFECYCLE_DATED_REVISIONS_MAX,
+    TIMELINES_MAX,
+)
+from raftfs.server.state.storage.pack_writer import PACK_BYTES_MAX
 from tests.system.aging.clock import cpu_time_s
 from tests.system.aging.installation import COLLECT_PERIOD_S, Installation
 from tests.system.aging.verdict import Tolerance
@@ -54,15 +62,15 @@ _TOLERANCES = {
 }
 
 _ROW_CEILINGS = {
-    "outcome": limits.IDEMPOTENCY_KEYS_MIN,
-    "timeline": limits.TIMELINES_MAX,
-    "authorship": limits.AUTHORSHIP_PASS_RUNS_MIN,
-    "lifecycle_hour": limits.LIFECYCLE_DATED_REVISIONS_MAX,
-    "lifecycle_step": limits.LIFECYCLE_CLOCK_STEPS_MAX,  # every simulated night is one
+    "outcome": IDEMPOTENCY_KEYS_MIN,
+    "timeline": TIMELINES_MAX,
+    "authorship": AUTHORSHIP_PASS_RUNS_MIN,
+    "lifecycle_hour": LIFECYCLE_DATED_REVISIONS_MAX,
+    "lifecycle_step": LIFECYCLE_CLOCK_STEPS_MAX,  # every simulated night is one
 }
 _DISK_CEILINGS = {
     "state.db-wal": limits.STATE_WAL_BYTES,
-    "state.db-packs": limits.PACK_BYTES_MAX // 4,  # the newest pack is not repacked before that
+    "state.db-packs": PACK_BYTES_MAX // 4,  # the newest pack is not repacked before that
 }
 _CEILINGS = {Unit.ROWS: _ROW_CEILINGS, Unit.DISK: _DISK_CEILINGS}
 

@@ -12,7 +12,8 @@ from botocore.auth import S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from raftfs import HistoryPolicy, LifecycleRule, ObjectLockRequest, limits
+from raftfs import HistoryPolicy, LifecycleRule, ObjectLockRequest
+from raftfs.server.state.rules import EVENTS_MIN
 from tests.system.aging.clock import DAY_S, HOUR_S
 from tests.system.aging.installation import Installation
 from tests.system.interfaces.adapters.http import expect_status
@@ -177,5 +178,5 @@ class Workload:
         """The events of the newest revisions are kept at any age. Use up as many as a busy cluster does, or no event
         would ever expire."""
         with self._fs.transaction() as transaction:
-            transaction.revision_floor = self._fs.revision() + limits.EVENTS_MIN // RETENTION_DAYS
+            transaction.revision_floor = self._fs.revision() + EVENTS_MIN // RETENTION_DAYS
             transaction.write("/busy", b"")

@@ -12,6 +12,7 @@ from raftfs.errors import StorageFull, UnknownOutcome
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.state import StateMachine
+from raftfs.server.state.machine import STATE_HASH_ENTRIES
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, run_raftfs, wait_caught_up, wait_until
 from tests.support.corruption import flip_bit_of_marker
@@ -86,7 +87,7 @@ def _diverged_states(cluster: LocalCluster, fs: Client) -> Iterator[None]:
         assert state._db.execute("DELETE FROM dirent WHERE name = 'file'").rowcount == 1
     cluster.start("n2")
     with _dead_nodes(["n3"], cluster, fs):
-        for number in range(limits.STATE_HASH_ENTRIES):
+        for number in range(STATE_HASH_ENTRIES):
             fs.write("/file", b"%d" % number)
         yield
 

@@ -13,6 +13,7 @@ import pytest
 from raftfs import limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.node import Node
+from raftfs.server.service.cluster.clock_monitor import CLOCK_LEAP_MS_MIN
 from raftfs.server.service.proposals import StateTimeAnchor
 from raftfs.server.state.commands import UploadBegin
 from tests.fault_injection.overrides import overridden, override
@@ -204,7 +205,7 @@ async def replace_a_member(cluster: ColdCluster) -> None:
 async def set_the_time_back(cluster: ColdCluster) -> None:
     service = cluster.leader.service
     consensus = service.context.consensus
-    future_ms = consensus.clocks.time_ms() + 2 * limits.CLOCK_LEAP_MS_MIN
+    future_ms = consensus.clocks.time_ms() + 2 * CLOCK_LEAP_MS_MIN
     service.proposer.time_anchor = StateTimeAnchor(consensus.term, future_ms, service.context.clock.monotonic())
     await cluster.http.do("PUT", "/v1/dirs/box/future")
     await run_until(cluster, lambda: not service.cluster.state_time_ahead_ms, "clock check")

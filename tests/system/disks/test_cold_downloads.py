@@ -14,9 +14,10 @@ import pytest
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable
 from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.chunks.prefetch import PREFETCHED_CHUNKS_MAX
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.local_replica.chunks import LocalChunks
-from raftfs.server.service.files.piece_reader import DownloadMemoryLimits, PieceRange, PieceReader
+from raftfs.server.service.files.piece_reader import READ_AHEAD_NAMES, DownloadMemoryLimits, PieceRange, PieceReader
 from raftfs.server.state.tables.pieces import ContentPiece
 from tests.fault_injection.slow_disk import TEN_MB_PER_S, SlowDisk
 from tests.support.clusters import wait_until
@@ -56,7 +57,7 @@ def test_whole_chunk_is_requested_at_once(disk: SlowDisk, read: Callable[[ChunkS
 
 def test_further_chunks_are_requested_in_pieces(disk: SlowDisk) -> None:
     """The log's fsync would wait behind all of them."""
-    store, (last, *first) = store_cold_chunks(disk, limits.PREFETCHED_CHUNKS_MAX + 1)
+    store, (last, *first) = store_cold_chunks(disk, PREFETCHED_CHUNKS_MAX + 1)
     prefetched_bytes = len(first) * limits.CHUNK_BYTES
     with ThreadPoolExecutor(len(first) + 1) as threads, disk.hold("read"):
         reads = [threads.submit(store.get, digest) for digest in first]
@@ -101,7 +102,7 @@ def is_name_cached(disk: SlowDisk, root: Path, part: PieceRange) -> bool:
 async def test_next_chunks_are_looked_up_together(disk: SlowDisk) -> None:
     """A hard disk would otherwise seek to a directory and back between any two chunks."""
     root = disk.path / "looked-up"
-    window = limits.READ_AHEAD_NAMES
+    window = READ_AHEAD_NAMES
     parts = store_cold_file(disk, root, 3 * window)
     async with start_download(root, parts) as download:
         for number, part in enumerate(parts[: window + 1]):
@@ -113,7 +114,7 @@ async def test_next_chunks_are_looked_up_together(disk: SlowDisk) -> None:
 
 async def test_local_read_gives_up_if_the_lookups_hang(disk: SlowDisk) -> None:
     root = disk.path / "hanging"
-    parts = store_cold_file(disk, root, limits.READ_AHEAD_NAMES)
+    parts = store_cold_file(disk, root, READ_AHEAD_NAMES)
     chunk_path(root, parts[0].piece.digest).read_bytes()
     async with start_download(root, parts) as download:
         with disk.hold("read"):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
+from raftfs.server.service.loop_reads import DISK_READ_THREADS
 from tests.support.clusters import WAIT_S_MAX
 from tests.support.corruption import flip_bit_of_marker
 from tests.support.polling import until
@@ -40,7 +40,7 @@ async def test_cached_requests_overtake_those_that_wait_for_the_disk(tmp_path: P
             "/v1/history/bucket/warm/0001",
         ]
         expected = [(await http.send("GET", target)).body for target in cached]
-        paths = [f"/bucket/cold/{300 + number:04}" for number in range(2 * limits.DISK_READ_THREADS)]
+        paths = [f"/bucket/cold/{300 + number:04}" for number in range(2 * DISK_READ_THREADS)]
 
         async with stalled_disk(cluster):
             reads = [asyncio.create_task(http.send("GET", f"/v1/files{path}")) for path in paths]

@@ -15,6 +15,7 @@ from raftfs.common.disk.spill import write_blocks
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.common.net.buffers import new_buffer
 from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.service.chunk_replication.group_commit import LARGE_WRITES_AT_ONCE_MAX
 from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDownload
 from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo
 from raftfs.server.state import commands as c
@@ -168,7 +169,7 @@ def test_hung_chunk_disk_blocks_neither_the_event_loop_nor_cached_reads(tmp_path
             stuck = [threads.submit(fs.read, "/cold")]
             # More chunks than there are threads for reads.
             stuck += [threads.submit(fs.write, f"/{number}", os.urandom(5 * limits.CHUNK_BYTES)) for number in range(2)]
-            wait_until("requests wait for the disk", lambda: len(disk.waiting()) >= limits.LARGE_WRITES_AT_ONCE_MAX - 2)
+            wait_until("requests wait for the disk", lambda: len(disk.waiting()) >= LARGE_WRITES_AT_ONCE_MAX - 2)
             fs.write("/small", b"in the log")
             assert fs.read("/cached") == cached
             assert not any(request.done() for request in stuck)

@@ -32,6 +32,7 @@ from raftfs.common.thread_pool import SERVER_THREADS, ThreadPool
 from raftfs.copying import backup
 from raftfs.errors import LeaseLost, RaftfsError
 from raftfs.models.sign_in import DeviceAuthorization
+from raftfs.server.service.service import ABANDONED_UPLOADS_ROUND_S
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.suspension_points import Cancellation
@@ -587,7 +588,7 @@ async def undeleted_uploads(fs: AsyncClient) -> list[UnfinishedUpload]:
     next rounds. An upload that the client has not deleted outlasts this wait."""
     end_s = time.monotonic() + limits.PRIVATE_UPLOAD_IDLE_S / 4
     while (uploads := await fs.admin.uploads.list()) and time.monotonic() < end_s:  # noqa: ASYNC110
-        await asyncio.sleep(limits.ABANDONED_UPLOADS_ROUND_S / 4)
+        await asyncio.sleep(ABANDONED_UPLOADS_ROUND_S / 4)
     return uploads
 
 

@@ -10,8 +10,8 @@ from functools import partial
 import boto3
 import pytest
 
-from raftfs import limits
 from raftfs.errors import Pruned, StorageFull
+from raftfs.server.service.garbage_collection.shortage_policy import EXPENDABLE_SHORTAGE_S_MIN
 from tests.support.clusters import run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.small_disks import small_disk
@@ -157,7 +157,7 @@ def test_low_disk_is_reported_and_does_not_shorten_the_read_window(tmp_path):
         other_bytes = shutil.disk_usage(cluster.data_dir("n1")).free + RESERVE_BYTES - DISK_BYTES * 13 // 100
         (cluster.data_dir("n1") / "other").write_bytes(bytes(other_bytes))
         wait_until("the warning", lambda: history_findings(cluster))
-        time.sleep(limits.EXPENDABLE_SHORTAGE_S_MIN + 4)
+        time.sleep(EXPENDABLE_SHORTAGE_S_MIN + 4)
         fs.trash.restore("/models/large")
         assert fs.read("/models/large") == data
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from raftfs.limits import PART_BYTES_MAX
+from raftfs.common.outgoing.upload_spool import PART_BYTES_MAX
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, verify_converged, wait_until

@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from raftfs.common.limit_waits import waits_at
-from raftfs.limits import CHUNK_BYTES, LARGE_WRITES_AT_ONCE_MAX
+from raftfs.limits import CHUNK_BYTES
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.service.chunk_replication.group_commit import LARGE_WRITES_AT_ONCE_MAX
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.polling import until
 from tests.support.slow_cluster import SlowNetworkCluster, slow_network_cluster

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftfs import limits
+from raftfs.common.net.sockets import TCP_KEEPALIVE_S
 from raftfs.testing.processes import raftfs_command
 from tests.fault_injection.nemesis.network import NamespaceNetwork
 from tests.support.clusters import wait_until
@@ -109,7 +109,7 @@ def test_missing_bbr_is_logged_once_and_is_a_note_only_with_distant_members(
 
 @pytest.mark.deep
 def test_first_forwarded_write_succeeds_after_a_firewalls_idle_timeout(site: Site) -> None:
-    idle_s = limits.TCP_KEEPALIVE_S + 5
+    idle_s = TCP_KEEPALIVE_S + 5
     drop_incoming(site, "n1", "ct state invalid")
     settings = (f"nf_conntrack_tcp_timeout_established={idle_s}", "nf_conntrack_tcp_loose=0")
     run_on(site, "n1", "sysctl", "--write", *(f"net.netfilter.{setting}" for setting in settings))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
+from raftfs.client.http.routing.failover import CLIENT_MEMBERS_SURVEY_S
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import SMALL_RESERVE_BYTES, WAIT_S_MAX, run_cluster
@@ -34,7 +34,7 @@ def test_idle_clients_survive_the_removal_of_their_only_member(tmp_path: Path) -
             with cluster.client(first, cluster.url_of(second), direct=False, deadline_s=WAIT_S_MAX) as admin:
                 admin.admin.cluster.add(second, cluster.peer(second), cluster.url_of(second))
                 admin.admin.cluster.wait()
-                time.sleep(3 * limits.CLIENT_MEMBERS_SURVEY_S)  # no request may show whether they have noticed
+                time.sleep(3 * CLIENT_MEMBERS_SURVEY_S)  # no request may show whether they have noticed
                 admin.admin.cluster.remove("n1")
             cluster.kill("n1")
 

@@ -6,6 +6,7 @@ import time
 
 from raftfs import LifecycleRule, limits
 from raftfs.models import Entry
+from raftfs.server.service.garbage_collection.shortage_policy import EXPENDABLE_SHORTAGE_S_MIN
 from raftfs.server.state.queries.protection import Deletion
 from tests.system.retention.deployment import BUCKET, READ_WINDOW_S, RESERVE_BYTES, Site
 
@@ -51,7 +52,7 @@ class ForSpace(Deleter):
 
     def start(self) -> None:
         self.maintain()
-        time.sleep(limits.EXPENDABLE_SHORTAGE_S_MIN)  # from then on, only the read window delays pruning
+        time.sleep(EXPENDABLE_SHORTAGE_S_MIN)  # from then on, only the read window delays pruning
 
     def maintain(self) -> None:
         """Keep the disk nearly full, even if a reader's data was pruned."""

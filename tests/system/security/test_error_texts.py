@@ -12,7 +12,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.common.http import HttpServer
@@ -22,6 +22,7 @@ from raftfs.config import FrontendConfig
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
+from raftfs.server.api.access.share_links import SHARE_FORM_BYTES_MAX
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.frontend import Frontend
@@ -145,7 +146,7 @@ async def test_errors_of_a_link_name_nothing_above_the_shared_path(site: Site) -
         Failure("corrupt_data", f"{link}?download"),
         Failure("chunk_unavailable", f"{link}/lost", HTML),
         Failure("invalid_request", f"{link}?download=perhaps"),
-        Failure("too_large", link, HTML, "POST", b"x" * (limits.SHARE_FORM_BYTES_MAX + 1)),
+        Failure("too_large", link, HTML, "POST", b"x" * (SHARE_FORM_BYTES_MAX + 1)),
         Failure("method_not_allowed", f"{link}/f", method="PUT"),
     ]
     for url in (site.urls["fast path"], site.urls["frontend"]):

@@ -10,12 +10,15 @@ from typing import Any
 import pytest
 
 from raftfs import Credential, errors, limits
+from raftfs.client.api.auth import DEVICE_POLL_FAILURES_MAX
 from raftfs.client.doctor import diagnose
 from raftfs.client.http.request import Request, json_request
 from raftfs.config import FrontendConfig
 from raftfs.models.monitoring import HealthReport
 from raftfs.models.sign_in import Binding, BindingRequest
+from raftfs.server.api.access.sign_in import SIGN_IN_REQUESTS_PER_S_MAX
 from raftfs.server.frontend import Frontend
+from raftfs.server.state.rules import PERSONAL_KEY_S_DEFAULT, SESSION_S_DEFAULT
 from raftfs.testing.ports import free_ports
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.support.issuer import DISCOVERY, Issuer, new_key
@@ -54,7 +57,7 @@ async def test_every_flow_yields_a_session_with_the_bound_permissions(
                 await client.write("/other", b"x")
             me = await client.auth.whoami()
             assert (me.name, me.kind, me.person, me.display_name) == (session.name, "session", "company:u1", "editor")
-            assert me.expires_ms == session.created_ms + limits.SESSION_S_DEFAULT * 1000
+            assert me.expires_ms == session.created_ms + SESSION_S_DEFAULT * 1000
             await client.auth.logout()
             await assert_revoked(client)
     lines = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
@@ -227,7 +230,7 @@ async def test_unknown_claim_affects_only_its_own_bindings(site: Site, cause: st
     session = await site.sign_in()
     assert [grant.prefix for grant in session.grants] == ["/team"]
     expiries = {key.name: key.expires_ms for key in await site.client(session).auth.list_keys()}
-    extended_ms = session.created_ms + limits.PERSONAL_KEY_S_DEFAULT * 1000
+    extended_ms = session.created_ms + PERSONAL_KEY_S_DEFAULT * 1000
     assert expiries == {keys["ops"].name: keys["ops"].expires_ms, keys["team"].name: extended_ms}
 
     with pytest.raises((errors.NoBinding, errors.ProviderUnavailable), match=r"withheld the claim roles|status 401"):
@@ -248,7 +251,7 @@ async def test_format_5_rejects_a_sign_in_that_would_revoke_keys_without_evidenc
 
 
 async def test_device_flow_survives_some_failed_polls(site: Site) -> None:
-    failures = ["temporarily_unavailable"] * limits.DEVICE_POLL_FAILURES_MAX
+    failures = ["temporarily_unavailable"] * DEVICE_POLL_FAILURES_MAX
     site.issuer.device_errors = [*failures[1:], "authorization_pending", *failures[1:]]
     await site.anonymous.auth.login_with_device("company", await site.anonymous.auth.start_device_login("company"))
     site.issuer.device_errors = failures
@@ -333,7 +336,7 @@ async def test_administrators_end_sessions_and_keys_at_once(site: Site) -> None:
 async def test_one_address_cannot_use_up_the_rate_limit_of_a_provider(site: Site) -> None:
     body = {"provider": "company", "device_code": "guessed", "sha256": "a" * 64}
     for _ in range(20):  # a slow machine may need more than one burst to exceed the rate
-        burst = await asyncio.gather(*(site.post(body) for _ in range(2 * limits.SIGN_IN_REQUESTS_PER_S_MAX)))
+        burst = await asyncio.gather(*(site.post(body) for _ in range(2 * SIGN_IN_REQUESTS_PER_S_MAX)))
         if details := [(await one.json())["detail"] for one in burst if one.status == 429]:
             break
     assert "127.0.0.1 is limited" in details[0]

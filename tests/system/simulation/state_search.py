@@ -21,7 +21,7 @@ from raftfs.server.state.reads.history import read_locked_versions
 from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.reads.standby import read_standby_marker
-from raftfs.server.state.rules import RULES
+from raftfs.server.state.rules import KEPT_LOCK_RECHECK_MS, RULES
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
@@ -185,7 +185,7 @@ class StateSearch:
             if stored.ended_ms is None:  # the others end with their buckets
                 self._apply(c.SetHistoryPolicy(stored.path, None))
         self._apply(c.UploadExpire())
-        self._wait(limits.KEPT_LOCK_RECHECK_MS)  # a kept version that was locked when it was due is examined again
+        self._wait(KEPT_LOCK_RECHECK_MS)  # a kept version that was locked when it was due is examined again
         while self.reader.run_query(needs_pruning, self._now_ms) and self._apply(c.Prune()).pruned:
             pass
         self._require_empty("snapshot", "read_hold", "content", "content_appended", "content_share", "chunk")

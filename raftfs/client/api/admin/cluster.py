@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 import raftfs
 from raftfs import limits
@@ -31,6 +32,9 @@ from raftfs.models import (
 )
 from raftfs.models.validation import build_model
 lazy from raftfs.models.monitoring import UsageReport
+
+SETTLED_FIRST_POLL_S: Final = 0.02  # a restarted member has usually caught up within milliseconds
+SETTLED_POLL_S: Final = 0.25  # how often a client polls while it waits for all repairs to finish
 
 
 class Cluster[C](Namespace[C]):
@@ -145,7 +149,7 @@ class Cluster[C](Namespace[C]):
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._client.options.deadline_s if timeout is None else timeout)
         target_index, reasons = None, ["no node responds"]
-        backoff = Backoff(limits.SETTLED_FIRST_POLL_S, limits.SETTLED_POLL_S)
+        backoff = Backoff(SETTLED_FIRST_POLL_S, SETTLED_POLL_S)
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.status(timeout=left_s)
@@ -180,7 +184,7 @@ class Cluster[C](Namespace[C]):
                 status = await self.status(timeout=min(left_s, self._client.options.deadline_s))
                 if not (reasons := watch.describe_pending_members(status)):
                     return status
-            await asyncio.sleep(limits.SETTLED_POLL_S)
+            await asyncio.sleep(SETTLED_POLL_S)
         raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(reasons)}")
 
     @call

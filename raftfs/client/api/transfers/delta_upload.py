@@ -8,7 +8,6 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final
 
-from raftfs import limits
 from raftfs.client.api.admin.cluster import Cluster
 from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
@@ -16,6 +15,8 @@ from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
 from raftfs.errors import Conflict, Forbidden, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
 from raftfs.models import Entry
+
+CLIENT_CHUNKS_SAMPLED: Final = 16  # chunks that are compared first; if none matches, the file is sent whole
 
 _COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchRoute, UpgradeUnfinished, Forbidden)
 """Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full.
@@ -109,7 +110,7 @@ async def _plan_delta_parts(
             same[start] = await hash_body(_LocalFileRangeBody(file, start, known[start].length)) == known[start].digest
         return same[start]
 
-    samples = list(known)[:: max(1, len(known) // limits.CLIENT_CHUNKS_SAMPLED)]
+    samples = list(known)[:: max(1, len(known) // CLIENT_CHUNKS_SAMPLED)]
     if not any([await is_same(start) for start in samples]):
         return None
     parts: list[Slice | _LocalFileRangeBody] = []

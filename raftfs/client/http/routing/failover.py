@@ -8,7 +8,7 @@ import asyncio
 import time
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from raftfs import limits
 from raftfs.client.http import responses
@@ -20,6 +20,8 @@ from raftfs.common.outgoing.liveness import PROBE_TARGET
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse
 from raftfs.errors import RaftfsError
 from raftfs.models import LeaderStatus
+
+CLIENT_MEMBERS_SURVEY_S: Final = 10.0  # how often any client queries all members, even if it is idle
 
 AnonymousGet: TypeAlias = Callable[[str, str], Awaitable[NodeResponse]]
 """Sends a GET for a target (the second argument) to a server, without a token or a retry."""
@@ -80,7 +82,7 @@ class Failover:
         failover = reference()
         if failover is None or failover._loop is not asyncio.get_running_loop() or failover.members.is_behind_proxy:
             return
-        delay_s = failover.members.surveyed_s + limits.CLIENT_MEMBERS_SURVEY_S - time.monotonic()
+        delay_s = failover.members.surveyed_s + CLIENT_MEMBERS_SURVEY_S - time.monotonic()
         if delay_s <= 0:
             failover._start_refresh()
         failover._set_timer(max(delay_s, limits.CLIENT_MEMBERS_CHECK_S))
@@ -101,7 +103,7 @@ class Failover:
         """Update the members, and return to an endpoint that is ready again. Usually, only the leader is queried."""
         members = self.members
         leader_url = members.leader_url
-        is_recent = time.monotonic() - members.surveyed_s < limits.CLIENT_MEMBERS_SURVEY_S
+        is_recent = time.monotonic() - members.surveyed_s < CLIENT_MEMBERS_SURVEY_S
         if not (is_recent and leader_url is not None and members.is_unchanged(await self.query_leader(leader_url))):
             await self._survey()
         if members.fallback is None:

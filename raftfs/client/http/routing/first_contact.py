@@ -7,10 +7,11 @@ to this process, or if the caller chose the timeout.
 from collections.abc import Collection
 from typing import Final
 
-from raftfs import limits
 from raftfs.client.http.retry import AttemptFailure
 from raftfs.common.outgoing.sessions import CONNECT_ERRORS
 from raftfs.errors import Unavailable
+
+CLIENT_FIRST_CONTACT_S_MAX: Final = 3.0  # without a timeout, a call gives up after this if no server ever responded
 
 _responded: Final[set[str]] = set()
 """The servers that have responded to any client of this process. A program may create a client for each request."""
@@ -59,4 +60,4 @@ class FirstContact:
         if maybe_applied and self._unreachable:  # a server may have crashed, and will know the write's outcome
             return False
         has_tried_each_twice = self._unreachable + self._dropped >= 2 * len(self._endpoints)
-        return has_tried_each_twice and now_s - self._start_s >= limits.CLIENT_FIRST_CONTACT_S_MAX
+        return has_tried_each_twice and now_s - self._start_s >= CLIENT_FIRST_CONTACT_S_MAX

@@ -21,6 +21,8 @@ from raftfs.client.http.body import Body, PathBody
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.common.disk import portability
 
+CLIENT_UPLOAD_RECORD_S_MAX: Final = 30 * 24 * 3600.0  # an interrupted upload can be resumed for this long
+
 _UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{32}")
 _MTIME_RESOLUTION_S: Final = 0.02  # two modifications within this time may leave the same timestamps
 
@@ -46,7 +48,7 @@ def _prepare_record_directory() -> Path:
     """Return the directory of upload records, creating and pruning it. Raises OSError, or RuntimeError (no home)."""
     directory = portability.state_directory() / "raftfs" / "uploads"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    oldest_s = time.time() - limits.CLIENT_UPLOAD_RECORD_S_MAX
+    oldest_s = time.time() - CLIENT_UPLOAD_RECORD_S_MAX
     for record in directory.iterdir():
         with contextlib.suppress(OSError):
             if record.stat().st_mtime < oldest_s:

@@ -18,13 +18,10 @@ from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.outgoing.upload_spool import UploadSpool
 from raftfs.common.workers import Gauge
 from raftfs.errors import InvalidRequest, Overloaded
-from raftfs.limits import (
-    BUFFERED_BODY_BYTES_MAX,
-    OVERLOADED_RETRY_S,
-    RELAYED_PARTS_BYTES_MAX,
-    RELAYED_START_S_MAX,
-    SLOW_CLIENT_BLOCK_BYTES,
-)
+from raftfs.limits import BUFFERED_BODY_BYTES_MAX, OVERLOADED_RETRY_S, SLOW_CLIENT_BLOCK_BYTES
+
+RELAYED_PARTS_BYTES_MAX: Final = 128 * 1024 * 1024  # for all parts together; one takes at most half of what is free
+RELAYED_START_S_MAX: Final = 20.0  # a gateway rejects an upload that an overloaded cluster has not begun by then
 
 _PART_QUEUE_STALL_S: Final = 8.0  # a client that is almost slow needs 6 s for the smallest part
 _part_memory: Final = MemoryBudget(

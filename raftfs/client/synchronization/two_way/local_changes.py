@@ -27,7 +27,9 @@ from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, SyncedFile, without_executable_mark
 from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.common.disk.file_attributes import is_executable
-from raftfs.limits import CHUNK_BYTES, SYNC_STAGING_STALE_S
+from raftfs.limits import CHUNK_BYTES
+
+SYNC_STAGING_STALE_S: Final = 86_400  # age at which the staging directory of a sync with another store is removed
 
 _FILE_CHANGED_ERRORS: Final = (FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError)
 _PAIR_ID_LENGTH: Final = 16

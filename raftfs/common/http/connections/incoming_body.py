@@ -10,15 +10,11 @@ from raftfs.common.http.connections.half_closed import has_stopped_sending
 from raftfs.common.http.connections.socket_reader import SocketReader
 from raftfs.common.http.http11 import CONTINUE_RESPONSE
 from raftfs.errors import IncompleteBody
-from raftfs.limits import (
-    BODY_READ_AHEAD_BYTES_MAX,
-    BODY_READ_AHEAD_PIECES_MAX,
-    LINGER_S_MAX,
-    PLAIN_BODY_BYTES_MAX,
-    TRICKLE_DELAY_S_MAX,
-    TRICKLE_PIECE_BYTES,
-    TRICKLE_PIECES_MIN,
-)
+from raftfs.limits import BODY_READ_AHEAD_BYTES_MAX, LINGER_S_MAX, PLAIN_BODY_BYTES_MAX, TRICKLE_PIECE_BYTES
+
+TRICKLE_PIECES_MIN: Final = 16  # consecutive short pieces after which a body is passed on in larger ones
+TRICKLE_DELAY_S_MAX: Final = 1.0  # and the longest delay that it causes
+BODY_READ_AHEAD_PIECES_MAX: Final = 64
 
 _LONG_PIECE_BYTES: Final = 128 * 1024  # suggests that more bytes are waiting in the socket
 

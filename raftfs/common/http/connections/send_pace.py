@@ -5,10 +5,13 @@ machine share, and each would seem to accept nothing for minutes.
 """
 
 import asyncio
+from typing import Final
 
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.sockets import limit_unsent_bytes
-from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, UNSENT_BYTES_MAX, WRITE_SLICE_BYTES
+from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, WRITE_SLICE_BYTES
+
+UNSENT_BYTES_MAX: Final = 128 * 1024  # in the socket of a response, until its client has proved to be fast
 
 
 class SendPace(ClientPace):

@@ -10,7 +10,9 @@ from collections.abc import Callable
 from typing import Final
 from weakref import WeakSet
 
-from raftfs.limits import BODY_PIECE_BYTES_MAX, BODY_READ_AHEAD_BYTES_MAX, LARGE_PIECE_BODIES_MAX, WRITE_SLICE_BYTES
+from raftfs.limits import BODY_PIECE_BYTES_MAX, BODY_READ_AHEAD_BYTES_MAX, WRITE_SLICE_BYTES
+
+LARGE_PIECE_BODIES_MAX: Final = 4  # per process; the pieces of further bodies have at most BODY_READ_AHEAD_BYTES_MAX
 
 _QUICK_HANDLER_S: Final = 0.1  # for one piece
 

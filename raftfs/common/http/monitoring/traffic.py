@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from raftfs.limits import TRAFFIC_TIMED_BYTES_MAX
+TRAFFIC_TIMED_BYTES_MAX: Final = 1024 * 1024  # larger requests are excluded from the dashboard's latencies
 
 _COUNTED_ROUTES: Final = frozenset(
     {

@@ -12,12 +12,13 @@ from typing import Final
 
 from blake3 import blake3
 
-from raftfs import limits
 from raftfs.common.disk.private_files import open_private
 from raftfs.copying.backup.archive import manifest
 from raftfs.copying.backup.archive.manifest import BackupChunk, BodyLine, ChunksLine, ManifestReader
 from raftfs.copying.backup.archive.store import BackupDirectory
 from raftfs.errors import CorruptData, NotFound
+
+BACKUP_BUNDLES_KNOWN_MAX: Final = 10_000  # objects that a backup remembers as present
 
 _CACHE_KIB: Final = 16 * 1024
 
@@ -33,7 +34,7 @@ class BundledChunkCatalog:
         self._db.execute("CREATE TABLE small (digest BLOB PRIMARY KEY, bundle BLOB, at INTEGER) WITHOUT ROWID")
         if target is None:
             return
-        self._has_bundle = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(target.has_object)
+        self._has_bundle = lru_cache(BACKUP_BUNDLES_KNOWN_MAX)(target.has_object)
         for path in (target.bundle_journal, target.unfinished_manifest):  # earlier releases wrote no journal
             with suppress(FileNotFoundError), path.open("rb") as file:
                 self._add(_chunks_intact_in_bundles(target, manifest.chunks_in_unfinished_file(file)))

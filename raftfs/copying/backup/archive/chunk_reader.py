@@ -3,15 +3,17 @@
 import threading
 from collections.abc import AsyncIterator, Sequence
 from functools import lru_cache
+from typing import Final
 
 from blake3 import blake3
 
-from raftfs import limits
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.threads import run_in_thread
 from raftfs.copying.backup.archive.manifest import BackupChunk
 from raftfs.copying.backup.archive.store import Source
 from raftfs.errors import CorruptData, NotFound, RaftfsError
+
+BACKUP_BUNDLES_HELD_MAX: Final = 8  # objects with small files that a restore caches in memory
 
 
 class BackupChunkReader:
@@ -19,7 +21,7 @@ class BackupChunkReader:
 
     def __init__(self, source: Source) -> None:
         self._source = source
-        self._read_bundle = lru_cache(limits.BACKUP_BUNDLES_HELD_MAX)(source.read_object)
+        self._read_bundle = lru_cache(BACKUP_BUNDLES_HELD_MAX)(source.read_object)
         self._lock = threading.Lock()  # threads that need the same bundle read it only once
         self._last_bundle = ("", b"")  # its digest and data, which can be used without waiting for the lock
 

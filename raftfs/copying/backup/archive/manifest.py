@@ -10,7 +10,6 @@ from typing import Any, BinaryIO, Final, Literal, NamedTuple, TypeAlias
 import msgspec
 from blake3 import blake3
 
-from raftfs import limits
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import MTIME, time_text
@@ -18,10 +17,14 @@ from raftfs.common.wording import describe_decode_error
 from raftfs.copying.portable.versions import DirectoryRecord, VersionRecord, file_record
 from raftfs.errors import CorruptData, DataTooNew, InvalidPath, NotFound
 
+MANIFEST_LINE_BYTES_MAX: Final = 1024 * 1024
+MANIFEST_LINE_CHUNKS_MAX: Final = 1000
+MANIFEST_TAIL_BYTES_MAX: Final = 1024
+
 FORMAT: Final = 2
 """Every release reads the headers of all manifests before it prunes, and stops at a format that it does not know. So
 the format must rise whenever a manifest can refer to objects in a new way."""
-_DOCUMENT_PIECE_CHARACTERS: Final = limits.MANIFEST_LINE_BYTES_MAX // 8  # an escaped character takes up to six bytes
+_DOCUMENT_PIECE_CHARACTERS: Final = MANIFEST_LINE_BYTES_MAX // 8  # an escaped character takes up to six bytes
 _HEX_DIGITS: Final = frozenset("0123456789abcdef")
 _TRAILER_MISMATCH: Final = "does not match the preceding lines: some of them are corrupt or missing"
 
@@ -257,7 +260,7 @@ def build_entry_line(entry: TreeEntry, chunks: list[BackupChunk]) -> EntryLine:
 
 def split_long_line(line: BodyLine) -> list[BodyLine]:
     """Return the line and, if it has too many chunks, the lines that continue it."""
-    step = limits.MANIFEST_LINE_CHUNKS_MAX
+    step = MANIFEST_LINE_CHUNKS_MAX
     if not isinstance(line, FileLine | VersionLine | ChunksLine) or len(line.chunks) <= step:
         return [line]
     lines: list[BodyLine] = [msgspec.structs.replace(line, chunks=line.chunks[:step], more=True)]
@@ -497,7 +500,7 @@ class ManifestReader:
 
     def _read_and_hash_line(self) -> Line:
         self._line_number += 1
-        self._raw = self._file.readline(limits.MANIFEST_LINE_BYTES_MAX)
+        self._raw = self._file.readline(MANIFEST_LINE_BYTES_MAX)
         if not self._raw.endswith(b"\n"):
             raise self._corruption_error("is truncated: the manifest is incomplete")
         try:
@@ -577,7 +580,7 @@ def peek_backup_info(file: BinaryIO, name: str) -> Info:
     """Return the summary of a backup, reading only its manifest's header and trailer. Raises CorruptData."""
     head = ManifestReader(file, name).header
     size = file.seek(0, 2)
-    file.seek(max(0, size - limits.MANIFEST_TAIL_BYTES_MAX))
+    file.seek(max(0, size - MANIFEST_TAIL_BYTES_MAX))
     try:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=TrailerLine)
     except msgspec.MsgspecError, UnicodeDecodeError:
@@ -587,6 +590,6 @@ def peek_backup_info(file: BinaryIO, name: str) -> Info:
 
 def chunks_in_unfinished_file(file: BinaryIO) -> Iterator[BackupChunk]:
     """Yield the bundled chunks in the manifest lines that an interrupted backup has left, skipping invalid lines."""
-    while raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX):
+    while raw := file.readline(MANIFEST_LINE_BYTES_MAX):
         with suppress(msgspec.MsgspecError, UnicodeDecodeError):
             yield from (chunk for chunk in chunks_of(_decode_line(raw)) if chunk.bundle)

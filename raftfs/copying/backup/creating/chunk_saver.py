@@ -20,6 +20,8 @@ from raftfs.copying.backup.archive.tar import TarWriter
 from raftfs.copying.portable.version_export import split_for_urls
 from raftfs.errors import CorruptData
 
+BACKUP_BUNDLED_BYTES_MAX: Final = 32 * 1024  # smaller chunks share an object; each larger one is an object of its own
+
 _RANGE_BYTES: Final = 40  # of a revision, an offset and a length in a URL
 
 
@@ -69,7 +71,7 @@ class ChunkSaver:
         """Return where the backup has these chunks, which were saved before. Blocks."""
         located = []
         for digest, length in chunks:
-            is_small = length <= limits.BACKUP_BUNDLED_BYTES_MAX
+            is_small = length <= BACKUP_BUNDLED_BYTES_MAX
             chunk = self._catalog.find(digest, length) if is_small else BackupChunk(digest, length)
             if chunk is None:
                 raise RuntimeError(f"chunk {digest} is not in the backup and was not downloaded")
@@ -83,7 +85,7 @@ class ChunkSaver:
         for file in files:
             offset = file.offset
             for digest, length in file.chunks:
-                if length > limits.BACKUP_BUNDLED_BYTES_MAX:
+                if length > BACKUP_BUNDLED_BYTES_MAX:
                     if digest not in large and not self._target.has_object(digest, length):
                         large[digest] = _MissingChunk(digest, length, file, offset)
                 elif digest not in small and self._catalog.find(digest, length) is None:

@@ -44,6 +44,8 @@ from raftfs.models.replication import VersionChanges
 
 log = logging.getLogger(__name__)
 
+VERSION_COMPARISON_PATHS: Final = 2000  # whose versions a replicator compares before it applies events again
+
 _GROUP_PATHS_MAX: Final = 250  # whose histories are in memory together
 _TREES_MAX: Final = 50  # no further events are read while so many subtrees are uncompared
 _SURPLUS_RETRY_S: Final = 86_400.0  # by then, a lock may have ended
@@ -204,7 +206,7 @@ class VersionReplicator:
                     for change in replicated_changes(event, self._target.marker.paths):
                         changed.add(change, versioned)
                     count = len(changed.files) + len(changed.directories)
-                    if count >= limits.VERSION_COMPARISON_PATHS or len(changed.trees) >= free_trees:
+                    if count >= VERSION_COMPARISON_PATHS or len(changed.trees) >= free_trees:
                         return event.revision
                 if position.revision >= reached:
                     return reached

@@ -6,15 +6,18 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.common.disk.mounts import read_mounts
 from raftfs.interfaces.csi.kubernetes import Kubernetes, KubernetesError, Object
 from raftfs.interfaces.csi.node.staged_volume import Publication, StagedVolume
 from raftfs.interfaces.csi.node.unsaved_index import UnsavedFile, UnsavedIndex
 
 log = logging.getLogger("raftfs.csi")
+
+CSI_MONITOR_S: Final = 2.0  # between searches for dead mounts
+CSI_UNSAVED_SCAN_S: Final = 10.0  # between searches for new and expired copies of unsaved files
+CSI_UNSAVED_EVENT_S: Final = 3000.0  # between Events about a volume's unsaved files; Kubernetes keeps one for an hour
 
 
 class _Report(NamedTuple):
@@ -38,9 +41,7 @@ class Monitor:
 
     async def run(self) -> None:
         """The checks run apart, so that a slow disk delays no eviction."""
-        await asyncio.gather(
-            _repeat(self.check, limits.CSI_MONITOR_S), _repeat(self.check_unsaved, limits.CSI_UNSAVED_SCAN_S)
-        )
+        await asyncio.gather(_repeat(self.check, CSI_MONITOR_S), _repeat(self.check_unsaved, CSI_UNSAVED_SCAN_S))
 
     async def check(self) -> None:
         """A mount must look dead in two consecutive checks, because reading the mount table is not atomic."""
@@ -106,7 +107,7 @@ def _is_due(last: _Report | None, newest: UnsavedFile) -> bool:
     """A volume cannot flood the API with Events. Copies that never expire are reported until they are deleted."""
     if last is None:
         return True
-    if time.monotonic() < last.time_s + limits.CSI_UNSAVED_EVENT_S:
+    if time.monotonic() < last.time_s + CSI_UNSAVED_EVENT_S:
         return False
     return not newest.is_reported or newest.record.copy != last.newest
 

@@ -28,6 +28,10 @@ from raftfs.interfaces.csi.node.volume_limits import private_memory_bytes
 
 log = logging.getLogger("raftfs.csi")
 
+CSI_REMOUNT_S_MIN: Final = 1.0  # after a mount's second failure; the backoff doubles
+CSI_REMOUNT_S_MAX: Final = 30.0
+CSI_UNMOUNT_S_MAX: Final = 120.0  # a mount that has not exited this long after SIGTERM is killed
+
 _PR_SET_PDEATHSIG: Final = 1
 
 
@@ -85,7 +89,7 @@ class Mounter:
 
     async def _supervise(self, volume: StagedVolume) -> None:
         """Keep a volume mounted for as long as it is staged, with exponential backoff if its mount keeps exiting."""
-        backoff = Backoff(limits.CSI_REMOUNT_S_MIN, limits.CSI_REMOUNT_S_MAX, first_at_once=True)
+        backoff = Backoff(CSI_REMOUNT_S_MIN, CSI_REMOUNT_S_MAX, first_at_once=True)
         while self._is_wanted(volume):
             started_s = time.monotonic()
             try:
@@ -93,7 +97,7 @@ class Mounter:
                     await self._wait_for_exit(volume, mount)
             except Exception:  # one volume's failure must not end the others' mounts
                 log.exception("cannot mount %s", volume.id)
-            if time.monotonic() - started_s > limits.CSI_REMOUNT_S_MAX:
+            if time.monotonic() - started_s > CSI_REMOUNT_S_MAX:
                 backoff.reset()
             retry_s = time.monotonic() + backoff.advance()
             while self._is_wanted(volume) and time.monotonic() < retry_s:  # noqa: ASYNC110
@@ -143,7 +147,7 @@ class Mounter:
                     volume.set_stop_reason(reason)
             if kill_at_s is None and (is_too_large or not self._is_wanted(volume)):
                 process.terminate()  # only once: a second signal would make it exit without saving
-                kill_at_s = time.monotonic() + limits.CSI_UNMOUNT_S_MAX
+                kill_at_s = time.monotonic() + CSI_UNMOUNT_S_MAX
             elif kill_at_s is not None and time.monotonic() > kill_at_s:
                 process.kill()
             await asyncio.sleep(limits.CSI_POLL_S)

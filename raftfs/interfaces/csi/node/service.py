@@ -43,6 +43,9 @@ from raftfs.models import Quota
 
 log = logging.getLogger("raftfs.csi")
 
+CSI_REQUEST_S: Final = 15.0  # the node plugin reports the store as unavailable after this long
+CSI_WAIT_S: Final = 45.0  # for a mount to start or to exit; the kubelet then repeats its call
+
 _NAME: Final = "[a-z0-9][a-z0-9.-]{0,252}"  # of a Kubernetes object
 _TARGET: Final = rf"/(?P<uid>[0-9a-f-]{{36}})/volumes/kubernetes\.io~csi/{_NAME}/mount"
 _MOUNTER_HINT: Final = "see the log of the raftfs mounter pod on this node"
@@ -199,7 +202,7 @@ class NodeService:
         return target, found["uid"]
 
     def _connect(self, token: str | None) -> AsyncClient:
-        options = replace(self._connection, token=token, jwt=None, deadline_s=limits.CSI_REQUEST_S)
+        options = replace(self._connection, token=token, jwt=None, deadline_s=CSI_REQUEST_S)
         return create_client_ignoring_env(AsyncClient, options)
 
     async def _with_default_owner(self, volume: StagedVolume, spec: MountSpec, token: str | None) -> MountSpec:
@@ -294,6 +297,6 @@ def _usage(used: int, limit: int | None, unit: int) -> messages.Usage:
 async def _wait_until(condition: Callable[[], bool]) -> None:
     """Return when the condition holds, or after a timeout."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(limits.CSI_WAIT_S):
+        async with asyncio.timeout(CSI_WAIT_S):
             while not condition():  # noqa: ASYNC110
                 await asyncio.sleep(limits.CSI_POLL_S)

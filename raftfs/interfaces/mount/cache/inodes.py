@@ -12,6 +12,8 @@ from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.store_client import EntryAtRevision, MetadataChanges, apply_metadata_changes
 from raftfs.models import Entry
 
+MOUNT_NAMES_MAX: Final = 100_000  # per directory that ``-o writeback`` fills without querying the store
+
 PATH_ONLY_REVISION: Final = StoreRevision(-1)
 """The ``EntryAtRevision.revision`` of a directory of which only the path is known."""
 
@@ -268,7 +270,7 @@ class Inode:
     def note_possible_child_name(self, name: str) -> None:
         if self.possible_names is not None:
             self.possible_names.add(name)
-            if len(self.possible_names) > limits.MOUNT_NAMES_MAX:
+            if len(self.possible_names) > MOUNT_NAMES_MAX:
                 self.possible_names = None
 
     def drop_possible_child_name(self, name: str) -> None:

@@ -24,6 +24,8 @@ from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.call_timing import LOOKUP_TO_USE_S
 from raftfs.interfaces.mount.kernel.name_expiry import NameExpiry
 
+MOUNT_KERNEL_FILES_MAX: Final = 100_000  # further files are cached only within MOUNT_STALENESS_S_MAX
+
 _RENEWAL_INTERVAL_S: Final = limits.MOUNT_STALENESS_S_MAX / 4
 _OPEN_NAME_S: Final = 0.05  # after this long, the name of an open file expires
 _REPLY_DELAY_S: Final = 1.0
@@ -103,7 +105,7 @@ class KernelCache:
         has_lease = node.parent is not self._tree.root  # the mounted directory's attributes do not expire
         if node.is_directory or not has_lease or node.alias_ids or trust_s < _RENEWAL_INTERVAL_S:
             return trust_s
-        if node.node_id not in self._long_grants and len(self._long_grants) >= limits.MOUNT_KERNEL_FILES_MAX:
+        if node.node_id not in self._long_grants and len(self._long_grants) >= MOUNT_KERNEL_FILES_MAX:
             return trust_s
         return limits.MOUNT_KERNEL_CACHE_S
 

@@ -9,6 +9,8 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.models import Entry
 
+MOUNT_LISTED_NAMES_MAX: Final = 50_000  # in all cached directory listings
+
 _AGE_S_MAX: Final = limits.MOUNT_KERNEL_CACHE_S / 2
 """A listing from the store also renews the kernel's attributes, which is cheaper than one lookup for each file."""
 
@@ -49,7 +51,7 @@ class ListingCache:
         names = [Dirent(one.name, one.kind, one.st_ino) for one in dirents]
         self._listings[directory.node_id] = CachedListing(names, revision, asyncio.get_running_loop().time())
         self._name_count += len(names) + 1
-        while self._name_count > limits.MOUNT_LISTED_NAMES_MAX:
+        while self._name_count > MOUNT_LISTED_NAMES_MAX:
             self._remove(next(iter(self._listings)))
 
     def _remove(self, node_id: int) -> None:

@@ -71,6 +71,8 @@ from raftfs.models.transactions import AppendOperation, TransactionResult
 
 log = logging.getLogger(__name__)
 
+MOUNT_CACHE_UNCHANGED_S: Final = 5.0  # a file that changes while it is open bypasses the cache for this long
+
 UNSAVED_AGE_S_MAX: Final = 5.0
 """A save starts within a second after the oldest unsaved change reaches this age. The manual promises that the change
 is durable after 10 seconds, which leaves the rest of that time to the save."""
@@ -189,7 +191,7 @@ class FileContent:
             self._reader.close()
             # The disk cache needs each version's chunk list, which would slow down a file that changes often.
             self._reader = FileVersionReader(
-                self._store, self._node.observed, self._disk_cache, limits.MOUNT_CACHE_UNCHANGED_S
+                self._store, self._node.observed, self._disk_cache, MOUNT_CACHE_UNCHANGED_S
             )
         if self._version.entry.revision != self._node.entry.revision:
             self._open_versions.close(self._open_version)

@@ -17,8 +17,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.interfaces.mount.content.budget import Budget
+
+UNSAVED_COPIES_MAX: Final = 1000  # per mount point that limits the size of its local copies
+UNSAVED_TOTAL_COPIES_MAX: Final = 10_000  # for all such mount points together
 
 _NAME: Final = re.compile(r"[^.]+\.(?P<owner>[0-9a-f]{12})\.(?P<size>[0-9]+)\.(?P<kind>reported|retained)")
 
@@ -50,10 +52,10 @@ class _Usage:
 
     def share_of_mount(self, budget: Budget) -> float:
         """Return the used fraction of the tighter limit, on bytes or on copies."""
-        return max(_share(self.disk_bytes, budget.unsaved_size), self.count / limits.UNSAVED_COPIES_MAX)
+        return max(_share(self.disk_bytes, budget.unsaved_size), self.count / UNSAVED_COPIES_MAX)
 
     def share_of_total(self, budget: Budget) -> float:
-        return max(_share(self.disk_bytes, budget.unsaved_total_size), self.count / limits.UNSAVED_TOTAL_COPIES_MAX)
+        return max(_share(self.disk_bytes, budget.unsaved_total_size), self.count / UNSAVED_TOTAL_COPIES_MAX)
 
 
 def _share(used_bytes: int, bytes_max: int | None) -> float:

@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftfs import limits
 from raftfs.client.local.durability import flush_directories, make_directories
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private, replace_private
@@ -27,6 +26,8 @@ from raftfs.interfaces.mount.content.unsaved_changes import ByteRange, Changes, 
 from raftfs.models import Bookmark
 
 log = logging.getLogger(__name__)
+
+UNSAVED_RECOUNT_S: Final = 1.0  # between the checks of the limits on local copies by ``-o writeback``
 
 _DISK_BLOCK_BYTES: Final = 4096
 _OVERHEAD_BLOCKS: Final = 4  # of a copy: two directories and two records
@@ -82,7 +83,7 @@ class UnsavedCopyStore:
     def can_retain_more(self) -> bool:
         """Return False if no more files may be acknowledged before they are saved, because the copies that are never
         deleted have reached a limit."""
-        if self._budget.limits_unsaved_copies and time.monotonic() > self._counted_s + limits.UNSAVED_RECOUNT_S:
+        if self._budget.limits_unsaved_copies and time.monotonic() > self._counted_s + UNSAVED_RECOUNT_S:
             try:
                 copies = unsaved_limits.list_counted(self._directory)
             except OSError:

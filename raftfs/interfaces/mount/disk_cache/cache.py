@@ -24,6 +24,19 @@ from raftfs.interfaces.mount.disk_cache.directory import CacheDirectory
 
 log = logging.getLogger(__name__)
 
+MOUNT_CACHE_BYTES_MIN: Final = 4 * limits.CHUNK_BYTES
+MOUNT_CACHE_AUTHORIZED_S: Final = 1.0  # a version is read from the cache for this long after the store has served it
+MOUNT_CACHE_LISTING_S: Final = 1.0  # a sequential read waits this long for the file's chunk list
+MOUNT_CACHE_READ_S: Final = 1.0  # after this long, a read from the disk is repeated at the store
+MOUNT_CACHE_PAUSE_S: Final = 10.0  # reads or writes are suspended for this long after a timeout or an error
+MOUNT_CACHE_WARNING_S: Final = 3600.0  # between warnings about the same problem
+MOUNT_CACHE_READ_THREADS: Final = 4
+MOUNT_CACHE_OPEN_FILES_MAX: Final = 256
+MOUNT_CACHE_OPEN_S: Final = 10.0  # how long a chunk's file stays open
+MOUNT_CACHE_FILLS_MAX: Final = 16  # chunks in memory on their way to the disk; more are not cached
+MOUNT_CACHE_FETCHES_MAX: Final = 4  # those of them that are fetched only for the cache
+MOUNT_CACHE_PARTIAL_CHUNKS_MAX: Final = 8  # chunks of which a sequential read has delivered only a part
+
 FetchChunk: TypeAlias = Callable[[ChunkWithOffset], Awaitable[memoryview]]
 
 _MISSES_PER_FETCH: Final = 8  # random reads of a chunk that cost about as much as fetching it whole
@@ -31,10 +44,10 @@ _DISK_FAULTS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)  # ot
 
 
 class CacheTimeouts(NamedTuple):
-    read_s: float = limits.MOUNT_CACHE_READ_S
+    read_s: float = MOUNT_CACHE_READ_S
     lock_s: float = limits.MOUNT_CACHE_LOCK_S
-    listing_s: float = limits.MOUNT_CACHE_LISTING_S
-    authorized_s: float = limits.MOUNT_CACHE_AUTHORIZED_S
+    listing_s: float = MOUNT_CACHE_LISTING_S
+    authorized_s: float = MOUNT_CACHE_AUTHORIZED_S
 
 
 class _OpenChunk:
@@ -51,12 +64,12 @@ class DiskCache:
     failed write is dropped."""
 
     def __init__(self, directory: Path, bytes_max: int, timeouts: CacheTimeouts | None = None) -> None:
-        if bytes_max < limits.MOUNT_CACHE_BYTES_MIN:
-            raise ConfigError(f"cache_size must be at least {limits.MOUNT_CACHE_BYTES_MIN >> 20} MiB")
+        if bytes_max < MOUNT_CACHE_BYTES_MIN:
+            raise ConfigError(f"cache_size must be at least {MOUNT_CACHE_BYTES_MIN >> 20} MiB")
         self.timeouts = timeouts or CacheTimeouts()
         self._directory = CacheDirectory(directory, bytes_max, self.timeouts.lock_s)
         # The loop's default executor resolves host names, so a hung disk must not occupy it.
-        self._readers = ThreadPoolExecutor(limits.MOUNT_CACHE_READ_THREADS, "mount-cache-read")
+        self._readers = ThreadPoolExecutor(MOUNT_CACHE_READ_THREADS, "mount-cache-read")
         self._writer = ThreadPoolExecutor(1, "mount-cache-write")
         self._open_chunks: OrderedDict[str, _OpenChunk] = OrderedDict()  # by digest, oldest first
         self._unused_descriptors: deque[int] = deque()
@@ -106,7 +119,7 @@ class DiskCache:
     async def _close_files_regularly(self) -> None:
         """Reopening a file marks it as recently used, and closing a deleted one frees its space."""
         while True:
-            await asyncio.sleep(limits.MOUNT_CACHE_OPEN_S)
+            await asyncio.sleep(MOUNT_CACHE_OPEN_S)
             self._open_chunks.clear()
             await asyncio.wrap_future(self._readers.submit(self._close_unused_descriptors))
 
@@ -146,7 +159,7 @@ class DiskCache:
             async with asyncio.timeout(self.timeouts.read_s):
                 found = await asyncio.wrap_future(self._readers.submit(self._read_from_disk, ranges))
         except TimeoutError:
-            self._reads_resume_s = time.monotonic() + limits.MOUNT_CACHE_PAUSE_S
+            self._reads_resume_s = time.monotonic() + MOUNT_CACHE_PAUSE_S
             self._warn("is slow, so reads bypass it for a while")
             return None
         if found is None:
@@ -154,7 +167,7 @@ class DiskCache:
         data, last_file = found
         self._open_chunks.pop(ranges[-1].chunk.digest, None)
         self._open_chunks[ranges[-1].chunk.digest] = last_file
-        if len(self._open_chunks) > limits.MOUNT_CACHE_OPEN_FILES_MAX:
+        if len(self._open_chunks) > MOUNT_CACHE_OPEN_FILES_MAX:
             self._open_chunks.popitem(last=False)
         return data
 
@@ -188,13 +201,13 @@ class DiskCache:
             self._start_fill(digest, partial(self._store, digest, [other[1], data]))
         else:
             self._halves[digest] = part.start, data
-            if len(self._halves) > limits.MOUNT_CACHE_PARTIAL_CHUNKS_MAX:
+            if len(self._halves) > MOUNT_CACHE_PARTIAL_CHUNKS_MAX:
                 self._halves.popitem(last=False)
 
     def count_miss(self, chunk: ChunkWithOffset, fetch: FetchChunk) -> None:
         """Record a random read that missed. After several, fetch and store the chunk in the background."""
         misses = self._misses.pop(chunk.digest, 0) + 1
-        if misses >= _MISSES_PER_FETCH and len(self._fills) < limits.MOUNT_CACHE_FETCHES_MAX:
+        if misses >= _MISSES_PER_FETCH and len(self._fills) < MOUNT_CACHE_FETCHES_MAX:
             self._start_fill(chunk.digest, partial(self._fetch_and_store, chunk, fetch))
             return
         self._misses[chunk.digest] = misses
@@ -203,7 +216,7 @@ class DiskCache:
 
     def _start_fill(self, digest: str, fill: Callable[[], Coroutine[Any, Any, None]]) -> None:
         is_paused = self._is_closed or time.monotonic() < max(self._writes_resume_s, self._reads_resume_s)
-        if is_paused or digest in self._fills or len(self._fills) >= limits.MOUNT_CACHE_FILLS_MAX:
+        if is_paused or digest in self._fills or len(self._fills) >= MOUNT_CACHE_FILLS_MAX:
             return
         self._fills[digest] = asyncio.create_task(fill(), name="mount-cache-fill")
         self._fills[digest].add_done_callback(lambda _: self._fills.pop(digest))
@@ -224,10 +237,10 @@ class DiskCache:
         try:
             await asyncio.wrap_future(self._writer.submit(write))
         except OSError as error:
-            self._writes_resume_s = time.monotonic() + limits.MOUNT_CACHE_PAUSE_S
+            self._writes_resume_s = time.monotonic() + MOUNT_CACHE_PAUSE_S
             self._warn(f"cannot store data: {error.strerror}")
 
     def _warn(self, problem: str) -> None:
-        if time.monotonic() > self._warned_s.get(problem, float("-inf")) + limits.MOUNT_CACHE_WARNING_S:
+        if time.monotonic() > self._warned_s.get(problem, float("-inf")) + MOUNT_CACHE_WARNING_S:
             self._warned_s[problem] = time.monotonic()
             log.warning("the disk cache in %s %s", self._directory.path, problem)

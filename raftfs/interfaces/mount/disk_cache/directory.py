@@ -18,6 +18,8 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 
+MOUNT_CACHE_FREE_BYTES_MIN: Final = 1024**3  # left free on its disk, or a tenth of a small disk
+
 _SUBDIRECTORY: Final = "raftfs-chunks-v1"  # the given directory may have other contents and permissions
 _USAGE_FILE: Final = "usage"
 _CHUNK_FILE: Final = re.compile(r"[0-9a-f]{64}\.chunk")  # no other name is ever deleted
@@ -141,7 +143,7 @@ def _spare_bytes(directory: int) -> int:
     disk = os.fstatvfs(directory)
     if not disk.f_blocks:  # the file system has no fixed size
         return limits.FILE_BYTES_MAX
-    reserve = min(limits.MOUNT_CACHE_FREE_BYTES_MIN, disk.f_blocks * disk.f_frsize // 10)
+    reserve = min(MOUNT_CACHE_FREE_BYTES_MIN, disk.f_blocks * disk.f_frsize // 10)
     return disk.f_bavail * disk.f_frsize - reserve
 
 

@@ -7,13 +7,15 @@ from typing import Final
 
 import msgspec
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.admin import encryption
 from raftfs.interfaces.s3.admin.encryption import BodyKey, KeyDeriver
 from raftfs.interfaces.s3.auth.signature_v4 import Signer
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.protocol.errors import S3Error
+
+S3_ADMIN_BODY_BYTES_MAX: Final = 64 * 1024  # a request to MinIO's admin API
 
 _MESSAGES_OF_MISSING: Final = {
     "XMinioAdminNoSuchPolicy": "The canned policy does not exist. (Specified canned policy does not exist)",
@@ -63,8 +65,8 @@ class AdminCall:
         content = self._call.open_body()
         if content.size is None:
             raise S3Error("MissingContentLength")
-        if content.size > limits.S3_ADMIN_BODY_BYTES_MAX:
-            raise S3Error("EntityTooLarge", f"The body exceeds the limit of {limits.S3_ADMIN_BODY_BYTES_MAX} bytes")
+        if content.size > S3_ADMIN_BODY_BYTES_MAX:
+            raise S3Error("EntityTooLarge", f"The body exceeds the limit of {S3_ADMIN_BODY_BYTES_MAX} bytes")
         return await content.read()
 
     async def read_json[Body: msgspec.Struct](self, kind: type[Body]) -> Body:

@@ -13,9 +13,10 @@ from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
-from raftfs import limits
 from raftfs.common.workers import per_worker
 from raftfs.interfaces.s3.protocol.errors import S3Error
+
+S3_ADMIN_DERIVATIONS_MAX: Final = 32  # pending key derivations of the admin API, in one gateway
 
 SALT_BYTES: Final = 32
 _NONCE_BYTES: Final = 8
@@ -34,7 +35,7 @@ class BodyKey(NamedTuple):
 class KeyDeriver:
     """Derives one key at a time in a thread, because a derivation takes 64 MiB and over 100 ms of CPU time."""
 
-    def __init__(self, pending_max: int = limits.S3_ADMIN_DERIVATIONS_MAX) -> None:
+    def __init__(self, pending_max: int = S3_ADMIN_DERIVATIONS_MAX) -> None:
         self._pending_max = per_worker(pending_max)
         self._pool = ThreadPoolExecutor(1, thread_name_prefix="raftfs-admin-keys")
         self._pending = 0

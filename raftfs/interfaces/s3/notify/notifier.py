@@ -5,6 +5,7 @@ import logging
 import math
 import time
 from contextlib import aclosing, suppress
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -20,6 +21,11 @@ from raftfs.interfaces.s3.notify.records import WebhookMessageBuilder
 from raftfs.models import WatchEvent
 
 log = logging.getLogger(__name__)
+
+S3_NOTIFY_SAVE_S: Final = 1.0  # how often a receiver's position is saved while it receives notifications
+S3_NOTIFY_UNTOLD_SAVE_S: Final = 60.0  # the same interval while no change matches the receiver's rules
+S3_NOTIFY_RETRY_S: Final = 1.0  # backoff before notifications resume after an error of the store
+S3_NOTIFY_STOP_S_MAX: Final = 2.0  # time for a stopping gateway to save a position
 
 
 class Notifier:
@@ -50,7 +56,7 @@ class Notifier:
                 except Exception:
                     log.exception("internal error while notifying webhook %s", self.name)
                     await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
-                await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
+                await asyncio.sleep(S3_NOTIFY_RETRY_S)
 
     async def _deliver_pausing_if_forbidden(self, lease: AsyncLease) -> None:
         is_waiting = False
@@ -66,7 +72,7 @@ class Notifier:
                     message = "notifications to webhook %s are paused until its delivery position can be saved: %s"
                     log.info(message, self.name, error.detail)
                 is_waiting = True
-                await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
+                await asyncio.sleep(S3_NOTIFY_RETRY_S)
 
 
 class _DeliverySession:
@@ -88,7 +94,7 @@ class _DeliverySession:
         except asyncio.CancelledError:
             if self._save_due_s < math.inf:  # save the position, so that the next gateway sends no duplicates
                 with suppress(RaftfsError, TimeoutError):
-                    await asyncio.wait_for(self._save_position(), limits.S3_NOTIFY_STOP_S_MAX)
+                    await asyncio.wait_for(self._save_position(), S3_NOTIFY_STOP_S_MAX)
             raise
 
     async def _watch_and_deliver(self) -> None:
@@ -106,17 +112,17 @@ class _DeliverySession:
         name, hook = self._notifier.name, self._notifier.hook
         async for path, messages in records.messages_for_event(self._position, event):
             # Save before posting: only a successful write proves that this cluster has not become a standby.
-            if time.monotonic() >= self._last_saved_s + limits.S3_NOTIFY_SAVE_S:
+            if time.monotonic() >= self._last_saved_s + S3_NOTIFY_SAVE_S:
                 await self._save_position()
             for message in messages:
                 self._lease.check()
                 await hook.post(message.id, message.body, f"revision {event.revision} for {name}", log.warning)
             self._position = replace(self._position, after=path)
-            self._schedule_position_save(limits.S3_NOTIFY_SAVE_S)
+            self._schedule_position_save(S3_NOTIFY_SAVE_S)
         self._position = DeliveryPosition(self._position.cluster, event.revision, timeline=event.timeline)
         # Also advance past changes that match no rule, or the position would become too old to resume from.
         if not all(paths.is_inside(change.path, STATE_DIRECTORY) for change in event.changes):
-            self._schedule_position_save(limits.S3_NOTIFY_UNTOLD_SAVE_S)
+            self._schedule_position_save(S3_NOTIFY_UNTOLD_SAVE_S)
 
     async def _skip_to_current_revision(self) -> None:
         """Resume at the current revision, because the pending changes have been pruned from the history."""

@@ -3,11 +3,11 @@
 import hashlib
 import logging
 from collections.abc import AsyncIterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.common.buckets import NotificationRule
 from raftfs.common.revisions import StoreRevision
@@ -22,6 +22,8 @@ from raftfs.interfaces.s3.protocol.request import is_bucket_name
 from raftfs.models import WatchEvent
 
 log = logging.getLogger(__name__)
+
+S3_NOTIFY_BUCKETS_MAX: Final = 10_000  # buckets whose notification rules are cached for one receiver
 
 
 class WebhookMessage(NamedTuple):
@@ -84,7 +86,7 @@ class WebhookMessageBuilder:
 
     async def _cached_bucket_config(self, name: str, revision: StoreRevision) -> _BucketConfig:
         if name not in self._bucket_cache:
-            if len(self._bucket_cache) >= limits.S3_NOTIFY_BUCKETS_MAX:
+            if len(self._bucket_cache) >= S3_NOTIFY_BUCKETS_MAX:
                 self._bucket_cache.clear()
             self._bucket_cache[name] = await self._read_bucket_config(name, revision)
         return self._bucket_cache[name]

@@ -12,7 +12,6 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits
 from raftfs.common import paths, permissions
 from raftfs.common.buckets import is_bucket_path
 from raftfs.common.http.response import EndlessResponse, Response
@@ -27,6 +26,8 @@ from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import is_bucket_name
 from raftfs.models import WatchEvent
 from raftfs.models.buckets import BUCKET_EVENTS, find_unsupported_event
+
+S3_LISTENER_KEEP_ALIVE_S: Final = 1.0  # the shortest interval of the empty records that a listener gets
 
 _KEEP_ALIVE: Final = b'{"Records":null}\n'
 _HEADERS: Final = {"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
@@ -85,7 +86,7 @@ async def _stream(call: S3Call, subscription: rules.Subscription) -> AsyncGenera
                 async for line in _lines(call, subscription, before, changes):
                     yield line
                     sent_s = time.monotonic()
-                if time.monotonic() - sent_s >= limits.S3_LISTENER_KEEP_ALIVE_S:
+                if time.monotonic() - sent_s >= S3_LISTENER_KEEP_ALIVE_S:
                     yield _KEEP_ALIVE
                     sent_s = time.monotonic()
                 before = position.revision

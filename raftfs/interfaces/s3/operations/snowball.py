@@ -26,6 +26,8 @@ from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_i
 from raftfs.interfaces.s3.protocol.request import SNOWBALL_EXTRACT, S3Request
 from raftfs.interfaces.s3.protocol.tar_archives import ArchiveMember, iter_members, receive_archive
 
+S3_ARCHIVE_HEADERS_BYTES_MAX: Final = 8 * 1024 * 1024  # all extended headers of an archive
+
 _OPTION_PREFIX: Final = "x-amz-meta-minio-snowball-"
 _INHERITED_HEADERS: Final = ("x-amz-meta-", "x-amz-tagging", "x-amz-acl", "cache-control", *lock_headers.NAMES)
 """The prefixes of the request headers that apply to every member."""
@@ -92,11 +94,11 @@ async def _members_by_key(call: S3Call, spool: Spool) -> dict[str, ArchiveMember
         attributes.requested_metadata(_member_request(call, key, member))
         members[key] = member
         header_bytes += sum(len(keyword) + len(value) for keyword, value in member.pax.items())
-        if len(members) > limits.S3_ARCHIVE_MEMBERS_MAX or header_bytes > limits.S3_ARCHIVE_HEADERS_BYTES_MAX:
+        if len(members) > limits.S3_ARCHIVE_MEMBERS_MAX or header_bytes > S3_ARCHIVE_HEADERS_BYTES_MAX:
             raise S3Error(
                 "EntityTooLarge",
                 f"An archive is limited to {limits.S3_ARCHIVE_MEMBERS_MAX} members and "
-                f"{limits.S3_ARCHIVE_HEADERS_BYTES_MAX} bytes of extended headers",
+                f"{S3_ARCHIVE_HEADERS_BYTES_MAX} bytes of extended headers",
             )
     return members
 

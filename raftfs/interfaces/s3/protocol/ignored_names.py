@@ -4,9 +4,9 @@ import logging
 from collections import defaultdict
 from typing import Final, Literal
 
-from raftfs.limits import S3_IGNORED_NAMES_MAX
-
 log = logging.getLogger(__name__)
+
+S3_IGNORED_NAMES_MAX: Final = 256  # ignored headers, parameters or fields that a gateway logs, of each kind
 
 NameKind = Literal["header", "query parameter", "form field", "XML element"]
 

@@ -16,6 +16,9 @@ from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 
+S3_ARCHIVE_HEADER_BYTES_MAX: Final = 16 * 1024  # one extended header in an archive
+S3_ARCHIVE_KEYWORDS_MAX: Final = 100  # in the extended headers of one member
+
 _BLOCK_BYTES: Final = tarfile.BLOCKSIZE
 _READ_AHEAD_BYTES: Final = 64 * 1024
 _GZIP_MAGIC: Final = b"\x1f\x8b\x08"
@@ -104,7 +107,7 @@ async def iter_members(spool: Spool) -> AsyncIterator[ArchiveMember]:
         size = header.size
         if header.type in _EXTENSION_TYPES:
             pax |= await _read_extension(buffered, header, start)
-            if len(pax) > limits.S3_ARCHIVE_KEYWORDS_MAX:
+            if len(pax) > S3_ARCHIVE_KEYWORDS_MAX:
                 raise _malformed_error(f"the extended header at offset {offset} has too many keywords")
         else:
             name = pax.get("path", header.name)
@@ -141,7 +144,7 @@ async def _read_header(spool: _BufferedSpool, offset: int) -> tarfile.TarInfo | 
 
 async def _read_extension(spool: _BufferedSpool, header: tarfile.TarInfo, start: int) -> dict[str, str]:
     """Return the keywords that a pax header or a long name of GNU tar sets for the next member."""
-    if not 0 <= header.size <= limits.S3_ARCHIVE_HEADER_BYTES_MAX:
+    if not 0 <= header.size <= S3_ARCHIVE_HEADER_BYTES_MAX:
         raise _malformed_error(f"the extended header at offset {start} is too long")
     if header.type == tarfile.XGLTYPE:  # such as the commit that `git archive` records
         return {}

@@ -22,6 +22,8 @@ from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, pro
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state.commands import Grant, ReadHold
 
+LOCAL_READ_REVISIONS_MAX: Final = 128  # in the heartbeat of a gateway before release 0.6
+
 _MEDIA_TYPE: Final = "application/msgpack"
 _INTERNAL: Final = "For S3 gateways of the same release; it may change in any release."
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
@@ -110,7 +112,7 @@ class LocalReadRoutes(RouteGroup):
     async def heartbeat(self, request: Request) -> Response:
         totals = self.service.local_read_counts
         results = _parse_list(request, "results", _RESULT, 2 * len(totals))
-        revisions = _parse_list(request, "revisions", _REVISION, limits.LOCAL_READ_REVISIONS_MAX)
+        revisions = _parse_list(request, "revisions", _REVISION, LOCAL_READ_REVISIONS_MAX)
         path = paths.normalize(request.query.get("path") or paths.ROOT)
         caller = current_caller()
         for key in _parse_list(request, "keys", _DIGEST, 1):

@@ -14,6 +14,9 @@ from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import TooManyRequests
 
+SHARE_TRIES_MAX: Final = 10  # wrong passwords per link and node; then one per SHARE_TRY_S
+SHARE_TRY_S: Final = 6.0
+
 _SCRYPT_COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and 0.2 s; stored hashes depend on these values
 
 
@@ -60,8 +63,8 @@ class PasswordChecker:
             del self._attempts[next(iter(self._attempts))]
         async with link.lock:
             now_s = asyncio.get_running_loop().time()
-            until_s = max(link.penalty_until_s, now_s) + limits.SHARE_TRY_S
-            wait_s = max(link.penalty_until_s - now_s, 0) - (limits.SHARE_TRIES_MAX - 1) * limits.SHARE_TRY_S
+            until_s = max(link.penalty_until_s, now_s) + SHARE_TRY_S
+            wait_s = max(link.penalty_until_s - now_s, 0) - (SHARE_TRIES_MAX - 1) * SHARE_TRY_S
             if wait_s > 0:
                 raise TooManyRequests(
                     "too many incorrect passwords were entered for this link; try again later", retry_after_s=wait_s

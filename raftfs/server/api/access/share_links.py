@@ -20,7 +20,7 @@ from raftfs.common.http.request import FLAG_SCHEMA
 from raftfs.common.http.response import problem_response
 from raftfs.common.net.tokens import share_digest
 from raftfs.common.redaction import RedactedDict, Secret, redact
-from raftfs.limits import PAGE_ENTRIES_DEFAULT, SHARE_FORM_BYTES_MAX, SHARE_TEXT_BYTES_MAX
+from raftfs.limits import PAGE_ENTRIES_DEFAULT, SHARE_TEXT_BYTES_MAX
 from raftfs.server.api.access import share_pages
 from raftfs.server.api.access.passwords import PasswordChecker, password_cookie_value
 from raftfs.server.api.files.archive import archive_response
@@ -33,6 +33,8 @@ from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state.commands import Grant, Share
 from raftfs.server.state.reads.listings import list_key_page
+
+SHARE_FORM_BYTES_MAX: Final = 8 * 1024
 
 _COOKIE_NAME: Final = "raftfs_link"
 _SAFE_URL_PREFIX: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")

@@ -32,6 +32,8 @@ from raftfs.server.service.sign_in.sessions import provider_deadline
 from raftfs.server.state.commands import TokenRevoke
 lazy from raftfs.config import ProviderConfig
 
+SIGN_IN_REQUESTS_PER_S_MAX: Final = 20  # for one IP address
+
 _FLOW_ERRORS: Final = (NotFound, ProviderUnavailable, SignInFailed)
 
 
@@ -39,7 +41,7 @@ class SignInRoutes(RouteGroup):
     @cached_property
     def _rate_limiter(self) -> AddressRateLimiter:
         """For requests that reach a provider, so that one client cannot use up the provider's rate limit."""
-        return AddressRateLimiter(limits.SIGN_IN_REQUESTS_PER_S_MAX)
+        return AddressRateLimiter(SIGN_IN_REQUESTS_PER_S_MAX)
 
     @operation(
         "GET /v1/providers",

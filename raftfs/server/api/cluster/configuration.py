@@ -27,6 +27,9 @@ from raftfs.server.state.reads.position import read_cluster_identity
 from raftfs.server.state.recovery import exports
 from raftfs.server.state.tables.counters import load_highest_fencing_token
 
+CONFIGURATION_PAGE_RECORDS_MAX: Final = 2000
+CONFIGURATION_RECORD_BYTES_MAX: Final = 1024 * 1024  # as JSON; the rules of a directory come with their authors
+
 _EXPORTS: Final[Mapping[str, Callable[[sqlite3.Connection, str, int], Iterator[tuple[str, Any]]]]] = {
     "buckets": exports.export_buckets,
     "locks": exports.export_object_locks,
@@ -99,7 +102,7 @@ class ConfigurationRoutes(RouteGroup):
         text="Requires `admin:/`. It replaces the record with the same name or path. A credential or share that has "
         "expired is skipped.",
         body=models.ImportRequest,
-        bytes_max=limits.CONFIGURATION_RECORD_BYTES_MAX,
+        bytes_max=CONFIGURATION_RECORD_BYTES_MAX,
         responses={204: ResponseSpec("The record was imported.")},
         raises=(
             errors.AlreadyExists,
@@ -190,7 +193,7 @@ def _add_records(
                 page.configuration[section].append(_record_fields(found, page))
                 count += 1
                 size += len(str(page.configuration[section][-1]))
-            is_full = count >= limits.CONFIGURATION_PAGE_RECORDS_MAX or size >= limits.PAGE_BYTES_MAX
+            is_full = count >= CONFIGURATION_PAGE_RECORDS_MAX or size >= limits.PAGE_BYTES_MAX
             if is_full or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
                 page.next = f"{section}:{key}"
                 return

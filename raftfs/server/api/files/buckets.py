@@ -46,6 +46,8 @@ from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
 
+USAGE_LISTING_WAIT_S_MAX: Final = 2.0  # like USAGE_WAIT_S_MAX, for a page of buckets
+
 _BUCKET_RESPONSE: Final = ResponseSpec("The bucket.", models.Bucket)
 _LIMIT: Final = Parameter(
     "limit",
@@ -71,7 +73,7 @@ class BucketRoutes(RouteGroup):
         read = partial(read_bucket_page, cursor, request.query.get("limit"), self._now_ms())
         page, _ = await self.service.files.query(None, parse_read_options(request), read, cursor=cursor)
         if request.query.get("history_bytes") and page.buckets:
-            wait_s = min(request.remaining_s() / 2, limits.USAGE_LISTING_WAIT_S_MAX)
+            wait_s = min(request.remaining_s() / 2, USAGE_LISTING_WAIT_S_MAX)
             if (sizes := await self.service.disk_usage.measure_histories(wait_s)) is not None:
                 for bucket in page.buckets:
                     bucket.history_bytes = sizes[bucket.name]

@@ -27,7 +27,6 @@ from raftfs.limits import (
     FILE_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
     GLOB_BYTES_MAX,
-    LOOP_LISTING_STEPS_MAX,
     OPEN_FILE_HOLD_S,
     OPEN_FILE_RENEWAL_S,
     PAGE_ENTRIES_DEFAULT,
@@ -87,6 +86,8 @@ from raftfs.server.state.reads.exports import export_changed_small_files
 from raftfs.server.state.reads.listings import list_entries, list_key_page, without_ended_flags
 from raftfs.server.state.reads.position import read_revision_at_time
 from raftfs.server.state.tables.namespace import PRUNED_INODE, PRUNED_REVISION, decode_record
+
+LOOP_LISTING_STEPS_MAX: Final = 1200  # of SQLite, about 50 rows; a longer listing starts again in a thread
 
 _RANGE_HEADERS: Final = (
     Parameter(

@@ -51,6 +51,8 @@ from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.upload_patching import UploadRange
 from raftfs.server.state.commands import UploadPlan
 
+UPLOAD_CHECKED_BYTES_MAX: Final = 1024**3  # a body with a checksum is stored whole or not at all
+
 _DIGEST_BYTES: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
 _PATCH_MEDIA_TYPE: Final = "application/offset+octet-stream"
 _PLAIN_MEDIA_TYPE: Final = "application/octet-stream"  # generated clients cannot send the type of tus
@@ -470,8 +472,8 @@ def _parse_checksum(request: Request) -> tuple[str, bytes]:
         raise InvalidRequest(
             f"Upload-Checksum: a {algorithm} digest must be {_DIGEST_BYTES[algorithm]} bytes long, not {len(digest)}"
         )
-    if request.body.size is None or request.body.size > limits.UPLOAD_CHECKED_BYTES_MAX:
+    if request.body.size is None or request.body.size > UPLOAD_CHECKED_BYTES_MAX:
         raise TooLarge(
-            f"a request with Upload-Checksum must have a Content-Length of at most {limits.UPLOAD_CHECKED_BYTES_MAX}"
+            f"a request with Upload-Checksum must have a Content-Length of at most {UPLOAD_CHECKED_BYTES_MAX}"
         )
     return algorithm, digest

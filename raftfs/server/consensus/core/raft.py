@@ -22,13 +22,7 @@ import msgspec
 
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.config import RaftTimes
-from raftfs.limits import (
-    APPEND_MESSAGE_BYTES_MAX,
-    LATE_S_MIN,
-    PEER_BYTES_IN_FLIGHT_MAX,
-    PEER_ENTRIES_IN_FLIGHT_MAX,
-    PEER_ENTRIES_PART_MAX,
-)
+from raftfs.limits import LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_IN_FLIGHT_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import RaftEngine
@@ -50,6 +44,9 @@ from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinState
 from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
 
 log = logging.getLogger(__name__)
+
+APPEND_MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+PEER_ENTRIES_PART_MAX: Final = 128  # per message to a lagging member
 
 _SNAPSHOT_NOTICE_INTERVAL_S: Final = 1.0  # minimum time between StateSnapshotRequired messages to a follower
 _IDLE_AFTER_S: Final = 2.0  # without a new entry

@@ -29,11 +29,14 @@ import msgspec
 from raftfs.common.disk import fsync
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
-from raftfs.limits import JOURNAL_PADDING_BYTES, JOURNAL_SEGMENT_BYTES, JOURNAL_TAIL_BYTES_MAX
+from raftfs.limits import JOURNAL_SEGMENT_BYTES
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.hard_state import HardStateWrites
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE
 from raftfs.server.consensus.log.term_file import TermFile
+
+JOURNAL_PADDING_BYTES: Final = 256 * 1024  # zeros after the end of the log: overwriting them is faster than appending
+JOURNAL_TAIL_BYTES_MAX: Final = 16 * 1024 * 1024
 
 BEGUN_FILE_NAME: Final = "begun"
 """Name of the empty file that records that the log once had a durable entry."""

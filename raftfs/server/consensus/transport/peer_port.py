@@ -28,13 +28,7 @@ from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.common.net.tls import Contexts, dns_names, explain
 from raftfs.errors import Unavailable
-from raftfs.limits import (
-    PEER_CONNECTIONS_MAX,
-    PEER_FRAME_BYTES_MAX,
-    PEER_HELLO_S_MAX,
-    PEER_REFUSALS_NOTED_MAX,
-    SERVER_UNACKED_S,
-)
+from raftfs.limits import SERVER_UNACKED_S
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.transport import clone_detection
@@ -47,6 +41,11 @@ from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.consensus.transport.rpc import PeerRpcClient, PeerRpcServer, RequestHandler
 
 log = logging.getLogger(__name__)
+
+PEER_FRAME_BYTES_MAX: Final = 8 * 1024 * 1024
+PEER_HELLO_S_MAX: Final = 5.0
+PEER_CONNECTIONS_MAX: Final = 64
+PEER_REFUSALS_NOTED_MAX: Final = 64  # rejected members that are remembered, so that each reason is logged once
 
 Channel = Literal["raft", "bulk", "control"]
 _CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")

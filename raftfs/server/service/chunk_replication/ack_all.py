@@ -23,6 +23,8 @@ from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.reads.history import list_events
 from raftfs.server.state.reads.listings import list_entries
 
+EVERYWHERE_POLL_S: Final = 0.005  # how often a write with ack=all checks whether all members have confirmed it
+
 _FILE_CREATING_KINDS: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
 
@@ -45,7 +47,7 @@ class AckAllWaiter:
         deadline_s = asyncio.get_running_loop().time() + timeout_s
         index = self._consensus.commit_index
         while lagging := self._voters_missing_entries(index):
-            await self._sleep_or_time_out(lagging, deadline_s, limits.EVERYWHERE_POLL_S)
+            await self._sleep_or_time_out(lagging, deadline_s, EVERYWHERE_POLL_S)
         try:
             async for step in self._read_written_digests(result):
                 digests = [digest for digest in step if digest is not None]

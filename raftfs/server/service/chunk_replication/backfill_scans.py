@@ -1,7 +1,7 @@
 """The bounded steps in which backfill looks for missing chunks. They block, and run in a database reader's thread."""
 
 from collections.abc import Callable, Container, Iterable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
@@ -14,6 +14,8 @@ from raftfs.server.state.reads.chunks import (
     find_chunks,
     newest_chunks_between,
 )
+
+BACKFILL_COMPARED_CHUNKS: Final = 20_000  # a step of the comparison with the state takes no further slot after these
 
 
 class SlotComparison(NamedTuple):
@@ -45,7 +47,7 @@ def compare_slots(
                 missing.append(MissingChunk(seq, ChunkRef(digest, length)))
         compared.append(slot)
         rows += len(referenced)
-        if rows >= limits.BACKFILL_COMPARED_CHUNKS:
+        if rows >= BACKFILL_COMPARED_CHUNKS:
             break
     missing.sort(key=lambda chunk: chunk.seq, reverse=True)
     others = missing[limits.BACKFILL_PAGE_CHUNKS :]

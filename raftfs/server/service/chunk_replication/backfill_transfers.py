@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.errors import DigestMismatch, RaftfsError, StorageFull
@@ -15,6 +15,9 @@ from raftfs.server.service.workers import Throttle
 from raftfs.server.state.commands import ChunkRef
 
 _log = logging.getLogger(__name__)
+
+BACKFILL_STORING_BATCHES: Final = 2  # at once: one waits for the disk, and more would only contend for the GIL
+BACKFILL_SYNCED_CHUNKS: Final = 64  # files of a batch that are open at once
 
 
 class _Transfer(NamedTuple):
@@ -41,7 +44,7 @@ class BackfillTransfers:
         self._workers = context.workers
         self._writers = context.writers
         self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
-        self._storing_batches = asyncio.Semaphore(limits.BACKFILL_STORING_BATCHES)
+        self._storing_batches = asyncio.Semaphore(BACKFILL_STORING_BATCHES)
         # Not less than the default: what a page leaves undone must be checked and located again.
         self._period_s = max(context.config.backfill_period_s, limits.BACKFILL_PERIOD_S_DEFAULT)
 
@@ -129,8 +132,8 @@ class BackfillTransfers:
     def _store_batch(self, chunks: Mapping[bytes, bytes]) -> None:
         """Verify and store chunks, with a bounded number of open files."""
         items = list(chunks.items())
-        for start in range(0, len(items), limits.BACKFILL_SYNCED_CHUNKS):
-            self._store.put_many(dict(items[start : start + limits.BACKFILL_SYNCED_CHUNKS]))
+        for start in range(0, len(items), BACKFILL_SYNCED_CHUNKS):
+            self._store.put_many(dict(items[start : start + BACKFILL_SYNCED_CHUNKS]))
 
     async def _fetch_single(self, ref: ChunkRef, sources: Sequence[str], outcome: PageOutcome) -> None:
         await self._throttle.acquire(ref.length)

@@ -9,7 +9,7 @@ The small chunks of concurrent writers are batched too, but only while the disk 
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.contexts import fresh_context
@@ -20,6 +20,8 @@ from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data, StagedChunk
 from raftfs.server.service.workers import BackgroundTasks, WorkerPool
+
+LARGE_WRITES_AT_ONCE_MAX: Final = 6  # the other threads remain for small chunks and fsyncs
 
 
 class _FsyncGroup:
@@ -48,7 +50,7 @@ class GroupCommit:
         self._queue: list[_QueuedChunk] = []  # small chunks that wait for the next batch
         self._running_batches = 0
         # Further chunks wait here, where they occupy no thread, and are dropped if their caller is cancelled.
-        self._write_slots = WeightedSemaphore(limits.LARGE_WRITES_AT_ONCE_MAX, waits=waits_at("chunk_write_slots"))
+        self._write_slots = WeightedSemaphore(LARGE_WRITES_AT_ONCE_MAX, waits=waits_at("chunk_write_slots"))
         self._fsync_waits = waits_at("fsync_group")
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:

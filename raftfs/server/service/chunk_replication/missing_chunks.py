@@ -5,12 +5,14 @@ one. Of the others, a ``Backlog`` has only their totals and the ranges of number
 """
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 import msgspec
 
-from raftfs import limits
 from raftfs.server.state.commands import ChunkRef
+
+BACKFILL_QUEUE_CHUNKS_MAX: Final = 10_000  # missing chunks that are listed; as many lost ones
+BACKFILL_RANGES_MAX: Final = 64  # ranges of chunk numbers that describe the other missing chunks
 
 
 class MissingChunk(NamedTuple):
@@ -89,7 +91,7 @@ class Backlog:
                 merged[-1] = merged[-1].merged_with(one)
             else:
                 merged.append(one)
-        while len(merged) > limits.BACKFILL_RANGES_MAX:
+        while len(merged) > BACKFILL_RANGES_MAX:
             merged[:2] = [merged[0].merged_with(merged[1])]
         self.ranges = merged
 
@@ -106,7 +108,7 @@ class MissingChunks:
     """Invariant: a digest is in at most one of the dictionaries. ``new`` and ``queued`` together, and ``lost``, each
     have at most ``capacity`` entries."""
 
-    def __init__(self, capacity: int = limits.BACKFILL_QUEUE_CHUNKS_MAX) -> None:
+    def __init__(self, capacity: int = BACKFILL_QUEUE_CHUNKS_MAX) -> None:
         self.capacity = capacity
         self.new: dict[bytes, MissingChunk] = {}  # first found missing in the last round, so maybe still in flight
         self.queued: dict[bytes, MissingChunk] = {}  # to be fetched

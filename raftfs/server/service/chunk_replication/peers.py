@@ -22,11 +22,17 @@ from raftfs.server.consensus.transport.link_state import BulkTransferState
 
 _log = logging.getLogger(__name__)
 
+GROUP_S_MAX: Final = 0.5  # older releases wait this long for a group of chunks to fill
+PEER_BYTES_TRAILING_MAX: Final = limits.UPLOAD_BYTES_IN_FLIGHT_MAX  # still to send after a majority has stored them
+CHUNK_GROUPS_PAUSE_S: Final = 30.0  # before a chunk group is sent again to a member that does not support groups
+CHUNK_PASSED_OVER_S: Final = 30.0  # a silent or full member gets no new chunks for this long, if others can take them
+
+
 # --- thresholds ------------------------------------------------------------------------------------------------------
 
 # Silence.
 _SILENCE_S: Final = limits.CHUNK_SILENCE_S_MAX
-_SKIP_S: Final = limits.CHUNK_PASSED_OVER_S  # how long an unresponsive or full member gets no new chunks
+_SKIP_S: Final = CHUNK_PASSED_OVER_S  # how long an unresponsive or full member gets no new chunks
 _ACTIVITY_WINDOW_S: Final = 1.5  # a link stays active this long after bytes moved, to bridge a group's fsync
 _RECENT_S: Final = 10.0  # a transfer may still be under way this long after its bytes last moved
 _PATIENCE_S: Final = 1.0  # a chunk is watched for this long before its chain is changed
@@ -261,7 +267,7 @@ class PeerTable:
         self._pass_verdict(member, Verdict.FULL, _SKIP_S, "it has no space for a chunk")
 
     def record_group_rejected(self, member: str) -> None:
-        self._pass_verdict(member, Verdict.UNGROUPED, limits.CHUNK_GROUPS_PAUSE_S, "its release rejects them")
+        self._pass_verdict(member, Verdict.UNGROUPED, CHUNK_GROUPS_PAUSE_S, "its release rejects them")
 
     def record_hop_failure(self, source: str, member: str, reason: str) -> None:
         """Avoid a hop for a while, and for longer each time that it fails again."""
@@ -394,7 +400,7 @@ class PeerTable:
 
     def _skip_allowance_s(self, member: str) -> float:
         """Return how much of the member's silence may be due to load."""
-        allowance_s = limits.GROUP_S_MAX  # it may have waited this long for its fsync group to fill
+        allowance_s = GROUP_S_MAX  # it may have waited this long for its fsync group to fill
         if self._last_response_s <= self._last_progress_s(member):  # nobody responds, so all machines may be busy
             allowance_s += (limits.LATE_WAITS_MAX - 1) * self.silence_timeout_s
         return allowance_s + self._load_allowance_s()
@@ -560,7 +566,7 @@ class PeerTable:
 
     def free_trailing_bytes(self, member: str) -> int:
         """Return how many more bytes may be in flight to a member for writes that have already succeeded."""
-        return limits.PEER_BYTES_TRAILING_MAX - self._records()[member].trailing_bytes
+        return PEER_BYTES_TRAILING_MAX - self._records()[member].trailing_bytes
 
     def may_have_trailing_transfers(self) -> bool:
         """Return True if chunks from the leader or a relay may still be under way, or waiting for this node's disk."""

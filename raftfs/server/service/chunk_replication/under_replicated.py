@@ -4,6 +4,7 @@ The node that pushed such a chunk adds replicas on other members."""
 import asyncio
 import logging
 from itertools import islice, takewhile
+from typing import Final
 
 from raftfs import limits
 from raftfs.errors import RaftfsError, StorageFull
@@ -15,6 +16,9 @@ from raftfs.server.state.commands import ChunkRef
 
 _log = logging.getLogger(__name__)
 
+SHORT_CHUNKS_MAX: Final = 256_000  # chunks that the leader tracks as under-replicated
+SHORT_CHUNKS_WAIT_S: Final = 5.0  # a replica may still arrive for this long after its transfer was abandoned
+
 
 class UnderReplicatedChunkRepairer:
     """Queues chunks that need more replicas, and adds them. A restart loses the queue; backfill then repairs them."""
@@ -24,7 +28,7 @@ class UnderReplicatedChunkRepairer:
         self._workers, self._replicas = context.workers, replicas
         # Digest → (length, time until which cancelled transfers may still complete).
         self._chunks: dict[bytes, tuple[int, float]] = {}
-        self.repair_delay_s = limits.SHORT_CHUNKS_WAIT_S
+        self.repair_delay_s = SHORT_CHUNKS_WAIT_S
         replicas.pusher.on_under_replicated = self._enqueue
 
     def __repr__(self) -> str:
@@ -35,7 +39,7 @@ class UnderReplicatedChunkRepairer:
 
     def _enqueue(self, digest: bytes, length: int) -> None:
         until_s = asyncio.get_running_loop().time() + self.repair_delay_s
-        lru_put(self._chunks, digest, (length, until_s), limits.SHORT_CHUNKS_MAX)
+        lru_put(self._chunks, digest, (length, until_s), SHORT_CHUNKS_MAX)
 
     async def run_round(self) -> None:
         now_s = asyncio.get_running_loop().time()

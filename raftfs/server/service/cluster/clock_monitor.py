@@ -3,6 +3,7 @@ state into the future, the leader sets it back."""
 
 import logging
 from datetime import timedelta
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
@@ -17,6 +18,13 @@ from raftfs.server.state.commands import SetClock, Transaction
 from raftfs.server.state.tables.steady_time import is_anything_locked
 
 log = logging.getLogger(__name__)
+
+CLOCK_LOOKS: Final = 5  # after this many, a clock counts as wrong, or as correct again
+CLOCK_LEAP_MS_MIN: Final = 24 * 3600 * 1000  # a machine that mistakes local time for UTC is wrong by less
+CLOCK_MS_MIN: Final = 1_577_836_800_000  # the year 2020; a clock with an earlier time was never set
+CLOCK_HAND_OVER_S_MAX: Final = 2.0  # to transfer leadership to a member with a correct clock; writes wait meanwhile
+CLOCK_HAND_OVER_PAUSE_S: Final = 10.0  # after a failed leadership transfer
+CLOCK_SURE_S: Final = 24 * 3600.0  # how long clocks must agree if all may be behind; an operator corrects them by then
 
 
 class ClockMonitor:
@@ -46,28 +54,28 @@ class ClockMonitor:
             and self._consensus.clocks.pending_step
             and await when_cached(self._reader.run_query, is_anything_locked)
         ):
-            await self._proposer.propose(Transaction([], []), timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
+            await self._proposer.propose(Transaction([], []), timeout_s=CLOCK_HAND_OVER_S_MAX)
 
     async def _handle_wrong_local_clock(self) -> None:
         """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""
         ahead_ms = self._consensus.clocks.local_clock_ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
-            if self._wrong_clock_rounds >= limits.CLOCK_LOOKS:
+            if self._wrong_clock_rounds >= CLOCK_LOOKS:
                 log.info("this node's clock agrees with the cluster's time again")
             self._wrong_clock_rounds = 0
             return
         self._wrong_clock_rounds += 1
-        if self._wrong_clock_rounds == limits.CLOCK_LOOKS:
+        if self._wrong_clock_rounds == CLOCK_LOOKS:
             side = "ahead of" if ahead_ms > 0 else "behind"
             offset = timedelta(seconds=abs(ahead_ms) // 1000)
             log.error(
                 "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)", offset, side
             )
-        due = self._wrong_clock_rounds >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
+        due = self._wrong_clock_rounds >= CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
         if due and self._consensus.is_leader and (to := await self._choose_next_leader()) is not None:
             log.warning("transferring the leadership to %s, whose clock is correct", to)
-            if not await self._consensus.leadership.transfer_leadership(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
-                self._next_transfer_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
+            if not await self._consensus.leadership.transfer_leadership(timeout_s=CLOCK_HAND_OVER_S_MAX, to=to):
+                self._next_transfer_s = self._clock.monotonic() + CLOCK_HAND_OVER_PAUSE_S
 
     async def _choose_next_leader(self) -> str | None:
         await self._cluster.query_peer_statuses()
@@ -80,7 +88,7 @@ class ClockMonitor:
             self._state_ahead_rounds, self._proposer.time_anchor = 0, None
             return
         # Another leader may just have set the time back.
-        await self._consensus.barrier(timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
+        await self._consensus.barrier(timeout_s=CLOCK_HAND_OVER_S_MAX)
         ahead_ms, time_ms = self._cluster.state_time_ahead_ms, self._consensus.clocks.time_ms()
         if not ahead_ms:
             return
@@ -90,17 +98,17 @@ class ClockMonitor:
             self._proposer.time_anchor = StateTimeAnchor(
                 self._consensus.term, time_ms + ahead_ms, self._clock.monotonic()
             )
-        if self._state_ahead_rounds == limits.CLOCK_LOOKS:
+        if self._state_ahead_rounds == CLOCK_LOOKS:
             log.error(
                 "the cluster's stored time is %s ahead of the members' clocks: age-based expiry is paused until this "
                 "is corrected",
                 ahead,
             )
             self._required_steady_s = await self._stable_period_before_rewind_s(time_ms, ahead_ms)
-        can_set_clock = self._reader.applied_position().format >= Since.SET_CLOCK and time_ms >= limits.CLOCK_MS_MIN
+        can_set_clock = self._reader.applied_position().format >= Since.SET_CLOCK and time_ms >= CLOCK_MS_MIN
         if (
             can_set_clock
-            and self._state_ahead_rounds >= limits.CLOCK_LOOKS
+            and self._state_ahead_rounds >= CLOCK_LOOKS
             and self._consensus.clocks.since_last_clock_step_s >= self._required_steady_s
         ):
             log.warning("setting the cluster's stored time back by %s", ahead)
@@ -122,5 +130,5 @@ class ClockMonitor:
         if created_ms <= time_ms:
             last = max(last, created_ms)
         if following and (not last or following - last <= time_ms + ahead_ms - following):
-            return limits.CLOCK_SURE_S
-        return 0.0 if ahead_ms >= limits.CLOCK_LEAP_MS_MIN else limits.CLOCK_PROVED_S
+            return CLOCK_SURE_S
+        return 0.0 if ahead_ms >= CLOCK_LEAP_MS_MIN else limits.CLOCK_PROVED_S

@@ -36,6 +36,10 @@ from raftfs.server.state.reads.housekeeping import needs_pruning, read_cluster_s
 
 log = logging.getLogger(__name__)
 
+SPACE_POLL_DISK_PARTS: Final = 200  # the leader also polls once small files have filled 1/N of the smallest disk
+SPACE_SILENCES_MAX: Final = 5  # after this many polls without a response, a member counts as full
+SPACE_HAND_OVER_PAUSE_S: Final = 10.0  # after a failed leadership transfer
+
 _COPIES_PER_MEMBER: Final = 2  # an entry's bytes are stored in the log and in the state
 
 _WithoutFileData = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
@@ -105,7 +109,7 @@ class FullDiskPolicy:
         self._is_witness_full = False  # it accepts no more chunks, although it may have space for the log
         # The inline bytes accepted so far, and the totals at which the next poll starts and writes wait for its result.
         self._accepted_bytes = 0
-        self._poll_at_bytes = (self._space.total_bytes or math.inf) / limits.SPACE_POLL_DISK_PARTS
+        self._poll_at_bytes = (self._space.total_bytes or math.inf) / SPACE_POLL_DISK_PARTS
         self._pause_at_bytes = self._poll_at_bytes + max(self._poll_at_bytes, self._space.reserve_bytes / 4)
         self.polled_statuses: dict[str, NodeStatus] = {}  # of the members that responded to this leader's last poll
         self._missed_polls = Counter[str]()  # peer → consecutive polls without a response
@@ -181,7 +185,7 @@ class FullDiskPolicy:
         return set() if len(voters - critical - self._peers_without_log()) > len(voters) // 2 else critical
 
     def unreachable_peers(self) -> set[str]:
-        return {name for name, times in self._missed_polls.items() if times >= limits.SPACE_SILENCES_MAX}
+        return {name for name, times in self._missed_polls.items() if times >= SPACE_SILENCES_MAX}
 
     def _peers_without_log(self) -> set[str]:
         """Return the peers that cannot store new log entries for a reason other than a full disk."""
@@ -331,7 +335,7 @@ class FullDiskPolicy:
         data_nodes = {name: one for name, one in statuses.items() if name != table.witness}
         if sum(name in voters and not _is_reserve_low(one) for name, one in data_nodes.items()) > len(voters) // 2:
             statuses = data_nodes  # a witness that the quorum does not need must not slow writes down
-        interval = min(one.total_bytes or math.inf for one in statuses.values()) / limits.SPACE_POLL_DISK_PARTS
+        interval = min(one.total_bytes or math.inf for one in statuses.values()) / SPACE_POLL_DISK_PARTS
         self._poll_at_bytes = accepted_bytes + interval
         responding = [one for name, one in statuses.items() if name in voters]
         spare = [(one.free_bytes or 0) - _reserve_bytes(one) // 2 for one in responding if not _is_reserve_low(one)]
@@ -347,7 +351,7 @@ class FullDiskPolicy:
             return
         log.warning("the disk is full: transferring the leadership to %s", best)
         if not await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
-            self._next_transfer_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S
+            self._next_transfer_s = self._clock.monotonic() + SPACE_HAND_OVER_PAUSE_S
 
 
 def _is_reserve_low(status: NodeStatus) -> bool:

@@ -34,6 +34,9 @@ from raftfs.server.state.space_usage import DiskContent, HistoryBytes, Holder, c
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 
+DOCTOR_HISTORY_DISK_PERCENTS_MIN: Final = 10  # the growth of a smaller history is not reported
+EXPENDABLE_NOTICE_S: Final = 24 * 3600  # the doctor reports a pruned history for this long
+
 _UNCACHED_CPU_S_MAX: Final = 0.25  # a cheaper measurement of the disk usage is repeated for every request
 _REST_TIMES: Final = 100  # a costlier one is reused for this many times its duration
 _REST_TIMES_WHEN_LOW: Final = 5  # an operator who is freeing space needs current figures
@@ -138,7 +141,7 @@ class DiskUsageMeter:
             pruned = self._context.reader.run_query(load_pruned_histories, paths.ROOT)
         except CorruptData as error:  # the other members' reports are still of use
             return MemberUsage(id=report.id, unknown=f"the measurement failed: {error}")
-        start_ms = self._context.consensus.clocks.time_ms() - limits.EXPENDABLE_NOTICE_S * 1000
+        start_ms = self._context.consensus.clocks.time_ms() - EXPENDABLE_NOTICE_S * 1000
         report.pruned_histories = [PrunedHistory(**one._asdict()) for one in pruned if one.pruned_ms > start_ms]
         return report
 
@@ -191,7 +194,7 @@ class DiskUsageMeter:
         context = self._context
         space = self._spaces[disk]
         stored = disk.select(chunk_bytes=history.stored - history.inline, inline_bytes=history.inline)
-        is_small = stored * 100 < space.total_bytes * limits.DOCTOR_HISTORY_DISK_PERCENTS_MIN
+        is_small = stored * 100 < space.total_bytes * DOCTOR_HISTORY_DISK_PERCENTS_MIN
         if history.is_expendable or is_small:
             return False
         # Deletions continue at their rate so far, and the history grows until the first of them expires.

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Collection
+from typing import Final
 
 from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
@@ -14,6 +15,8 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import SwitchFormat
 
 log = logging.getLogger(__name__)
+
+UPGRADE_POLL_S: Final = 1.0
 
 
 def choose_next_format(present: int, members: Collection[NodeStatus | None], *, wait_for_all: bool) -> int | None:
@@ -50,7 +53,7 @@ class FormatUpgrader:
                 log.info("data format check: %s", error.detail)
             except Exception:
                 log.exception("the data format check failed and will be retried")
-            await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
+            await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else UPGRADE_POLL_S)
 
     async def run_round(self, present: int) -> None:
         if present == self._newest_format or not self._consensus.is_leader:

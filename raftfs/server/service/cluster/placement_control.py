@@ -18,6 +18,8 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Placement, SetPlacement
 from raftfs.server.state.reads.chunks import total_chunk_bytes
 
+MEMBERS_LEAVING_MAX: Final = 64  # names of draining and removed members that the placement table retains
+
 _USED_BYTES_CACHE_S: Final = 60.0
 _CACHE_TIMES_SCAN: Final = 500  # so the scans take at most 0.2 % of a core
 
@@ -155,7 +157,7 @@ def _draining_members(request: PlacementChange, table: Placement, members: Set[s
         drained |= {*table.draining} - staying
     # Removed members stay in the list, because an upload in progress may still count their replicas.
     removed = [name for name in table.draining if name not in members]
-    return [*removed, *sorted(drained & members)][-limits.MEMBERS_LEAVING_MAX :]
+    return [*removed, *sorted(drained & members)][-MEMBERS_LEAVING_MAX:]
 
 
 def _witness(request: PlacementChange, table: Placement, members: Set[str], draining: Sequence[str]) -> str:

@@ -20,6 +20,10 @@ from raftfs.server.service.context import ServiceContext
 
 log = logging.getLogger(__name__)
 
+SLOW_LEADER_TIMES: Final = 3  # a member is faster if the leader's log writes take this many times as long
+SLOW_LEADER_DIFFERENCE_S: Final = 0.04  # and at least this much longer
+SLOW_LEADER_PAUSE_S: Final = 3600.0  # in which no other member gives up the leadership for that reason
+
 _ROUND_EVIDENCE_S_MAX: Final = 4.0  # a write says little about the idle time before it
 _BUSY_READ_BYTES_PER_S: Final = 256 * 1024  # as small files, this occupies half of a hard disk
 _BLOCK_BYTES: Final = 512
@@ -88,7 +92,7 @@ class SlowLeaderMonitor:
         self._accepted_write_s = max(latency.latest_s, latency.median_s or 0.0)
 
     async def run_round(self) -> None:
-        if self._clock.monotonic() - self._transferred_s > limits.SLOW_LEADER_PAUSE_S:
+        if self._clock.monotonic() - self._transferred_s > SLOW_LEADER_PAUSE_S:
             self._cluster.slow_leader_notice = None
         observed_s = self._take_observed_time_s()
         own_s = self._consensus.log_latency.median_s
@@ -105,9 +109,9 @@ class SlowLeaderMonitor:
             await self._transfer_leadership(fastest, own_s, successors[fastest].log_write_s)
 
     def _is_acceptable(self, own_s: float) -> bool:
-        if self._consensus.term == self._chosen_term and own_s < limits.SLOW_LEADER_TIMES * self._accepted_write_s:
+        if self._consensus.term == self._chosen_term and own_s < SLOW_LEADER_TIMES * self._accepted_write_s:
             return True
-        return own_s < limits.SLOW_LEADER_DIFFERENCE_S
+        return own_s < SLOW_LEADER_DIFFERENCE_S
 
     def _take_observed_time_s(self) -> float:
         """Return the time for which the writes since the last call show the speed of the disk. That excludes times of
@@ -127,7 +131,7 @@ class SlowLeaderMonitor:
     def _find_successors(self, own_s: float, statuses: Mapping[str, NodeStatus | None]) -> dict[str, PeerLatency]:
         """Return the members under which writes would be much faster."""
         voters = self._consensus.configuration.voters
-        limit_s = min(own_s / limits.SLOW_LEADER_TIMES, own_s - limits.SLOW_LEADER_DIFFERENCE_S)
+        limit_s = min(own_s / SLOW_LEADER_TIMES, own_s - SLOW_LEADER_DIFFERENCE_S)
         faster = {}
         for name, status in statuses.items():
             if status is None or name not in voters:
@@ -140,7 +144,7 @@ class SlowLeaderMonitor:
         if len(faster) < majority:
             return {}
         fit = self._succession.choose(worst=Handicap.NONE)
-        write_s_max = own_s - limits.SLOW_LEADER_DIFFERENCE_S
+        write_s_max = own_s - SLOW_LEADER_DIFFERENCE_S
         return {
             name: latency
             for name, latency in faster.items()

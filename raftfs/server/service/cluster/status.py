@@ -32,6 +32,9 @@ from raftfs.server.state.reads.housekeeping import read_snapshot_overdue_ms
 from raftfs.server.state.reads.position import read_cluster_identity
 from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
+READY_LAG_ENTRIES_MAX: Final = 10_000
+SNAPSHOT_OVERDUE_S_MAX: Final = 60.0  # `raftfs doctor` reports a scheduled snapshot that is later than this
+
 WAITING_TO_JOIN: Final = (
     "this node has no data, and does not form a new cluster because %s shows that one was formed before. It waits for "
     "`raftfs cluster add` or `raftfs cluster replace`. If all members have lost their data, restore a backup"
@@ -222,7 +225,7 @@ class ClusterView:
             total_bytes=cluster_capacity(table, voters, total),
             free_bytes=cluster_capacity(table, voters, free),
             node=self.node_report(),
-            snapshot_overdue_ms=overdue_ms if overdue_ms > limits.SNAPSHOT_OVERDUE_S_MAX * 1000 else 0,
+            snapshot_overdue_ms=overdue_ms if overdue_ms > SNAPSHOT_OVERDUE_S_MAX * 1000 else 0,
             forgotten_in_snapshots=self.erasure.versions_in_snapshots,
             witness=report_witness(table, self._consensus.configuration, statuses),
             readers=_report_readers(reachable) if with_readers else [],
@@ -435,7 +438,7 @@ class ClusterView:
         return [
             ("leader", leader_id is not None, f"leader: {leader_id or self._describe_missing_leader(formed)}"),
             ("quorum", *self._quorum_contact_readiness(status.quorum)),
-            ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
+            ("lag", lag <= READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
             ("format", formed, format_text),
             ("disk", *self._disk_readiness()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),

@@ -7,6 +7,7 @@ first pass a probe: if all disks are equally slow or broken, an election would o
 import asyncio
 import logging
 import math
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
@@ -18,6 +19,10 @@ from raftfs.server.service.cluster.write_health import WriteHealth
 from raftfs.server.service.context import ServiceContext
 
 log = logging.getLogger(__name__)
+
+STORAGE_PROBE_S_MAX: Final = 2.0  # for the probe of the member that is to take over the leadership
+STORAGE_TRANSFER_PAUSE_S_MIN: Final = 5.0  # between two leadership transfers; doubles while they recur
+STORAGE_TRANSFER_PAUSE_S_MAX: Final = 60.0
 
 
 class StorageMonitor:
@@ -32,7 +37,7 @@ class StorageMonitor:
         self.monitored: list[WriteHealth] = []
         self._log_space = context.space
         self._log_writes = 0  # as of the last round
-        self._backoff = Backoff(limits.STORAGE_TRANSFER_PAUSE_S_MIN, limits.STORAGE_TRANSFER_PAUSE_S_MAX)
+        self._backoff = Backoff(STORAGE_TRANSFER_PAUSE_S_MIN, STORAGE_TRANSFER_PAUSE_S_MAX)
         self._last_transfer_s = -math.inf
         context.transport.set_handler("storage.probe", self._on_probe_request)
 
@@ -80,7 +85,7 @@ class StorageMonitor:
 
     async def _passes_probe(self, peer: str) -> bool:
         try:
-            await self._transport.request(peer, "storage.probe", b"", timeout_s=limits.STORAGE_PROBE_S_MAX)
+            await self._transport.request(peer, "storage.probe", b"", timeout_s=STORAGE_PROBE_S_MAX)
         except InvalidRequest:
             return True  # an older release cannot tell
         except RaftfsError:
@@ -89,7 +94,7 @@ class StorageMonitor:
 
     async def _on_probe_request(self, peer: str, payload: memoryview) -> bytes:
         try:
-            async with asyncio.timeout(limits.STORAGE_PROBE_S_MAX):
+            async with asyncio.timeout(STORAGE_PROBE_S_MAX):
                 for health in self.monitored:
                     if (error := await health.start_probe(write=not self._spaces[health.kind].full)) is not None:
                         raise Unavailable(f"this node cannot store data: {error}")
@@ -105,7 +110,7 @@ class StorageMonitor:
             return
         # A fault that load causes, such as too many open files, follows the leadership from member to member.
         now_s = self._clock.monotonic()
-        if now_s - self._last_transfer_s > 2 * limits.STORAGE_TRANSFER_PAUSE_S_MAX:
+        if now_s - self._last_transfer_s > 2 * STORAGE_TRANSFER_PAUSE_S_MAX:
             self._backoff.reset()
         self._backoff.start()
         self._last_transfer_s = now_s

@@ -5,6 +5,7 @@ import logging
 import math
 from collections import deque
 from functools import partial
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
@@ -16,6 +17,12 @@ from raftfs.server.state.reads.chunks import chunk_bytes_after_seq, last_chunk_s
 
 log = logging.getLogger(__name__)
 
+WITNESS_RATE_WINDOW_S: Final = 3600.0  # the write rate is the average over this period
+WITNESS_FIT_ROUNDS: Final = 3  # a data node gets the leadership once it has been fit to lead in this many rounds
+WITNESS_BACKOFF_S_MIN: Final = 5.0  # between two leadership transfers; doubles while the leadership keeps returning
+WITNESS_BACKOFF_S_MAX: Final = 300.0
+WITNESS_BACKOFF_RESET_S: Final = 60.0  # the backoff starts over if no transfer was needed for this long after it ended
+
 
 class WitnessRole:
     def __init__(self, context: ServiceContext, cluster: ClusterView, succession: Succession) -> None:
@@ -24,7 +31,7 @@ class WitnessRole:
         self._chunk_space = context.chunk_space
         self._thread, self._clock, self._cluster = context.housekeeping, context.clock, cluster
         self._fit_rounds: dict[str, int] = {}  # data node → consecutive rounds in which it was fit to lead
-        self._backoff = Backoff(limits.WITNESS_BACKOFF_S_MIN, limits.WITNESS_BACKOFF_S_MAX)
+        self._backoff = Backoff(WITNESS_BACKOFF_S_MIN, WITNESS_BACKOFF_S_MAX)
         self._next_transfer_s = -math.inf
         self._samples = deque[tuple[float, int]]()  # (monotonic time, total bytes of new chunks)
         self._sampled_seq: int | None = None
@@ -43,7 +50,7 @@ class WitnessRole:
         await self._cluster.query_peer_statuses()
         fit = self._succession.choose(worst=Handicap.SLOW_DISK)
         self._fit_rounds = {name: self._fit_rounds.get(name, 0) + 1 for name in fit}
-        steady = [name for name, rounds in self._fit_rounds.items() if rounds >= limits.WITNESS_FIT_ROUNDS]
+        steady = [name for name, rounds in self._fit_rounds.items() if rounds >= WITNESS_FIT_ROUNDS]
         if steady and self._clock.monotonic() >= self._next_transfer_s:
             await self._transfer_leadership(steady[0])
 
@@ -51,7 +58,7 @@ class WitnessRole:
         """Back off after every attempt: a data node may take the leadership and lose it for a reason that its status
         does not show."""
         now_s = self._clock.monotonic()
-        if now_s >= self._next_transfer_s + limits.WITNESS_BACKOFF_RESET_S:
+        if now_s >= self._next_transfer_s + WITNESS_BACKOFF_RESET_S:
             self._backoff.reset()
         self._next_transfer_s = now_s + self._backoff.advance()
         self._fit_rounds = {}
@@ -67,7 +74,7 @@ class WitnessRole:
         self._sampled_seq, new_bytes = await self._thread.call(self._read_new_chunks)
         now_s, samples = self._clock.monotonic(), self._samples
         samples.append((now_s, samples[-1][1] + new_bytes if samples else 0))
-        while len(samples) > 2 and now_s - samples[1][0] >= limits.WITNESS_RATE_WINDOW_S:
+        while len(samples) > 2 and now_s - samples[1][0] >= WITNESS_RATE_WINDOW_S:
             samples.popleft()
         if elapsed_s := now_s - samples[0][0]:
             self._cluster.write_bytes_per_s = math.ceil((samples[-1][1] - samples[0][1]) / elapsed_s)

@@ -6,12 +6,18 @@ stopped or starved of CPU time does not blame its disk.
 """
 
 import asyncio
+from typing import Final
 
-from raftfs import limits
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.common.disk.write_tracking import TrackedStorage, describe_error
 from raftfs.common.thread_pool import to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
+
+STORAGE_IDLE_PROBE_ROUNDS: Final = 5  # between two checks of the directories while no write fails or waits
+STORAGE_FAILED_ROUNDS: Final = 2  # errors in this many rounds are a fault
+STORAGE_STALL_ROUNDS: Final = 4  # so is a probe that takes this long while no write finishes
+STORAGE_WRITE_ROUNDS_MAX: Final = 30  # and this long without a finished write, even if probes pass
+STORAGE_RECOVERY_PROBES: Final = 3  # a fault ends after this many probes have passed
 
 
 class WriteHealth:
@@ -69,25 +75,24 @@ class WriteHealth:
 
         self._rounds_since_probe += 1
         is_suspect = bool(self._failed_rounds or self._write_wait_rounds)
-        if self._probe is None and (is_suspect or self._rounds_since_probe >= limits.STORAGE_IDLE_PROBE_ROUNDS):
+        if self._probe is None and (is_suspect or self._rounds_since_probe >= STORAGE_IDLE_PROBE_ROUNDS):
             self._rounds_since_probe = 0
             self._probe = self.start_probe(write=is_suspect and not is_disk_full)
 
     def _update_fault(self, error: str | None, has_probed: bool) -> None:
         self.is_stalled = (
-            self._probe_wait_rounds >= limits.STORAGE_STALL_ROUNDS
-            or self._write_wait_rounds >= limits.STORAGE_WRITE_ROUNDS_MAX
+            self._probe_wait_rounds >= STORAGE_STALL_ROUNDS or self._write_wait_rounds >= STORAGE_WRITE_ROUNDS_MAX
         )
         if self.is_stalled or error is not None:
             self._failed_rounds += 1
             self._passed_probes = 0
             if self.is_stalled:
                 self.fault = f"{self._subject} have stalled: the disk hangs, or its file system is frozen"
-            elif self._failed_rounds >= limits.STORAGE_FAILED_ROUNDS:
+            elif self._failed_rounds >= STORAGE_FAILED_ROUNDS:
                 self.fault = f"{self._subject} fail: {error}"
         elif has_probed and self._failed_rounds:
             self._passed_probes += 1
-            if self._passed_probes >= limits.STORAGE_RECOVERY_PROBES:
+            if self._passed_probes >= STORAGE_RECOVERY_PROBES:
                 self._failed_rounds = 0
                 self.fault = None
 

@@ -31,6 +31,8 @@ from raftfs.server.state.erasure.remnants import PartiallyUsedChunk, QueuedVersi
 
 _log = logging.getLogger(__name__)
 
+ERASURE_COMPACTION_S_MAX: Final = 600.0  # wait for one patch compaction; it continues, and the next batch waits again
+
 _COMPACTION_PASSES_MAX: Final = 4
 
 
@@ -130,7 +132,7 @@ class ErasureCoordinator:
             if not patched:
                 break
             for content in patched:
-                await self._compactor.compact(content, limits.ERASURE_COMPACTION_S_MAX)
+                await self._compactor.compact(content, ERASURE_COMPACTION_S_MAX)
         else:
             raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
         await self._replace_partial_chunks()

@@ -27,6 +27,9 @@ from raftfs.server.state.wiping import wipe_deleted_data
 
 _log = logging.getLogger(__name__)
 
+ERASURE_LOG_RETENTION_S_MIN: Final = 5.0  # for an offline member; half of ``chunk_grace_s`` if that is longer
+WIPES_PER_GRACE_MAX: Final = 5  # passes over the database and the packs within ``chunk_grace_s``
+
 WIPED_INDEX_FILE: Final = "wiped"
 """The file in the data directory that records the last fully wiped seal. Losing it only costs another pass."""
 
@@ -122,7 +125,7 @@ class ErasureWiper:
             # A member is fetching a state snapshot. Give it time to install it, or it would keep needing a newer one.
             self._log_truncation = _PendingLogTruncation(goal.seal, self._clock.monotonic())
             return
-        timeout_s = max(self._grace_s / 2, limits.ERASURE_LOG_RETENTION_S_MIN)
+        timeout_s = max(self._grace_s / 2, ERASURE_LOG_RETENTION_S_MIN)
         if self._clock.monotonic() - goal.since_s < timeout_s:
             statuses = await self._cluster.query_statuses()
             if any(status is None or status.applied_index < first_retained for status in statuses.values()):
@@ -143,7 +146,7 @@ class ErasureWiper:
                 self._on_corruption()
         else:
             self._state_index, self._problem = sealed, None
-        self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
+        self._next_state_s = self._clock.monotonic() + self._grace_s / WIPES_PER_GRACE_MAX
 
     async def _run_steps_between_entries(self, steps: Iterator[bool]) -> None:
         backoff = Backoff(limits.RECLAIM_RETRY_S, limits.SPACE_POLL_S)

@@ -3,6 +3,7 @@ them into a chunk. Readers see no difference, and an append never waits for it."
 
 import logging
 from functools import partial
+from typing import Final
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
@@ -16,6 +17,8 @@ from raftfs.server.state.reads.contents import find_compactable_inline_bytes
 from raftfs.server.state.tables.pieces import InlineByteRun
 
 _log = logging.getLogger(__name__)
+
+SEALED_BETWEEN_BYTES_MIN: Final = 4096  # the threshold for small appends that are followed by a large append
 
 
 class AppendCompactor:
@@ -32,7 +35,7 @@ class AppendCompactor:
         before = size - appended
         # A large append is a chunk of its own, so it ends the preceding run of small appends.
         if appended > limits.INLINE_BYTES_MAX:
-            self._start_compacting(inode, before, limits.SEALED_BETWEEN_BYTES_MIN)
+            self._start_compacting(inode, before, SEALED_BETWEEN_BYTES_MIN)
         elif before // limits.SEALED_BYTES_MIN < size // limits.SEALED_BYTES_MIN:
             self._start_compacting(inode, size, limits.SEALED_BYTES_MIN)
 

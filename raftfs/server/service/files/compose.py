@@ -6,7 +6,7 @@ Small overwrites become patches (one command, no chunk). Any other file is assem
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -47,6 +47,9 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.tables.patches import PatchedContent, find_patched
+
+PATCHED_FILE_BYTES_MAX: Final = 256 * 1024**3  # patch compaction moves all chunks of a file in one command
+COMPOSE_PATCHED_CHUNKS_MAX: Final = 32  # a source file with more patched chunks is compacted first
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
@@ -347,7 +350,7 @@ class FileComposer:
             lengths[one.version.content] += one.stop - one.start
         for content, length in lengths.items():
             while (patched := await when_cached(self._reader.run_query, find_patched, content)) is not None and (
-                min(patched.chunks, length // limits.CHUNK_BYTES) > limits.COMPOSE_PATCHED_CHUNKS_MAX
+                min(patched.chunks, length // limits.CHUNK_BYTES) > COMPOSE_PATCHED_CHUNKS_MAX
             ):
                 await self._compactor.compact(content, timeout_s)
                 if await when_cached(self._reader.run_query, find_patched, content) == patched:
@@ -445,7 +448,7 @@ def _as_patches(parts: Sequence[ComposePart], ranges: Sequence[SourceRange]) -> 
         elif isinstance(part, StagedUpload) or part.revision is not None or (one.start != at and one.start < one.stop):
             return []
         at += one.stop - one.start
-    return patches if at <= limits.PATCHED_FILE_BYTES_MAX else []
+    return patches if at <= PATCHED_FILE_BYTES_MAX else []
 
 
 def _patch_bytes(patches: Sequence[Patch]) -> int:

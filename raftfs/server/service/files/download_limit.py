@@ -4,11 +4,13 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from raftfs.errors import Overloaded
-from raftfs.limits import ARCHIVE_OVERHEAD_ENTRIES, ARCHIVE_STALL_S, ARCHIVES_ENTRIES_MAX
+from raftfs.limits import ARCHIVE_OVERHEAD_ENTRIES, ARCHIVES_ENTRIES_MAX
 from raftfs.server.service.caller import Caller
+
+ARCHIVE_STALL_S: Final = 15.0  # a ZIP download whose client has read nothing for this long gives way to a new one
 
 
 @dataclass(eq=False, slots=True)

@@ -11,7 +11,6 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.backoff import Backoff
 from raftfs.common.disk.cached_reads import when_cached
@@ -28,6 +27,10 @@ from raftfs.server.state import Claim
 from raftfs.server.state.commands import Delegate, Delegation, FileLock, Result, SetFileLock
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.locks import read_delegation, read_delegations, read_file_locks
+
+RECALL_S: Final = 1.0  # the leader drops the recall of a delegation unless it is repeated within this time
+RECALL_LOOK_S_MIN: Final = 0.005  # between checks whether a delegation was returned; grows with each check
+RECALL_LOOK_S_MAX: Final = 0.1
 
 _RECALLS_RPC: Final = "locks.recalls"
 _REQUEST_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
@@ -111,7 +114,7 @@ class FileLockService:
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""
-        backoff = Backoff(limits.RECALL_LOOK_S_MIN, limits.RECALL_LOOK_S_MAX, factor=1.2)
+        backoff = Backoff(RECALL_LOOK_S_MIN, RECALL_LOOK_S_MAX, factor=1.2)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while (
@@ -138,7 +141,7 @@ class FileLockService:
         request = msgspec.msgpack.encode((token, number))
         with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
             return _RESPONSE_DECODER.decode(
-                await self._transport.request(leader, _RECALLS_RPC, request, timeout_s=limits.RECALL_S)
+                await self._transport.request(leader, _RECALLS_RPC, request, timeout_s=RECALL_S)
             )
         return []
 
@@ -153,5 +156,5 @@ class FileLockService:
         now_s = asyncio.get_running_loop().time()
         self._recalls = {recall: until_s for recall, until_s in self._recalls.items() if until_s > now_s}
         if number is not None:
-            self._recalls[token, number] = now_s + limits.RECALL_S
+            self._recalls[token, number] = now_s + RECALL_S
         return [number for owner, number in self._recalls if owner == token]

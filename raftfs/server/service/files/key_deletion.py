@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from itertools import islice
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,6 +19,8 @@ from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import DeleteKeys, Forget, KeyDeletion, Result
 from raftfs.server.state.keys.deletion import group_versions, names_file_version
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+
+DELETED_VERSIONED_KEYS_MAX: Final = 125  # per command; each takes about ten times as long as a key without versions
 
 
 class KeyOutcome(NamedTuple):
@@ -88,7 +90,7 @@ class KeyDeletions:
         if await self._proposer.is_cold():
             count = limits.DELETED_COLD_KEYS_MAX
         elif self._buckets.state_of(keys[0].path).versioning.status is not None:
-            count = limits.DELETED_VERSIONED_KEYS_MAX
+            count = DELETED_VERSIONED_KEYS_MAX
         else:
             return keys
         return [key for group in islice(group_versions(keys), count) for key in group]

@@ -24,6 +24,8 @@ from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.state.commands import LeaseAcquire
 from raftfs.server.state.locking.leases import describe_held_lease, find_lease
 
+LEASE_HELD_WAITERS_MAX: Final = 100  # only this many waiters of one lease have their requests held
+
 _LEASE_PAUSE_S_MAX: Final = 10.0  # how often a waiter at the end of a long queue polls
 _ADMITTED_KEYS_MAX: Final = 10_000
 
@@ -193,9 +195,9 @@ class LeaseQueues:
         """Return 0 at the front of a queue. Further back, the pause grows with the position, so that a long queue
         neither loads the cluster nor takes the held requests from those whose turn comes soon."""
         ahead = bisect.bisect_left(self._queues.get(waiter.name, []), waiter.ticket, key=lambda one: one.ticket)
-        if ahead < limits.LEASE_HELD_WAITERS_MAX:
+        if ahead < LEASE_HELD_WAITERS_MAX:
             return 0.0
-        return min(ahead / limits.LEASE_HELD_WAITERS_MAX * limits.LEASE_ASK_S_MAX, _LEASE_PAUSE_S_MAX)
+        return min(ahead / LEASE_HELD_WAITERS_MAX * limits.LEASE_ASK_S_MAX, _LEASE_PAUSE_S_MAX)
 
     def _find_or_add(self, name: str, id: str, ticket: int | None) -> _Waiter:
         """Return a waiter. If there is no capacity for a new one, it is not stored."""

@@ -25,7 +25,7 @@ from raftfs.errors import (
     RaftfsError,
     UploadNotFound,
 )
-from raftfs.limits import LIST_HOLD_S, LOOP_HISTORY_STEPS_MAX, OPEN_FILE_HOLD_S
+from raftfs.limits import LOOP_HISTORY_STEPS_MAX, OPEN_FILE_HOLD_S
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
@@ -68,6 +68,8 @@ from raftfs.server.state.reads.exports import export_histories, export_selected,
 from raftfs.server.state.reads.history import find_version_by_id
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 from raftfs.server.state.version_tables.version_ids import load_versioning
+
+LIST_HOLD_S: Final = 60.0  # a listing protects its revision for this long after each page but the first and the last
 
 _DIGESTS_CACHED: Final = 16_384
 _LONG_QUERIES_MAX: Final = 256

@@ -9,6 +9,7 @@ import logging
 import sys
 from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 from raftfs import limits
 from raftfs.common import paths
@@ -25,20 +26,27 @@ from raftfs.server.state.tables.patches import PatchedContent, find_patched, lis
 
 _log = logging.getLogger(__name__)
 
+FOLD_BYTES_MAX: Final = 32 * 1024 * 1024  # triggers patch compaction; at twice the size, writes wait
+FOLD_PATCHES_MAX: Final = 8192  # the same threshold for the number of patches of a file
+FOLD_CHUNKS_MAX: Final = 320  # the same threshold for the number of chunks that the patches change
+FOLD_COST_TIMES: Final = 16  # patches are compacted earlier if the write amplification is at most this
+FOLD_PAUSE_S: Final = 10.0  # after a failed compaction, no patch triggers another one for this long
+FOLDS_AT_ONCE_MAX: Final = 2
+
 
 def patch_series_fill_ratio(patched: PatchedContent) -> float:
     """Return a file's patches as a ratio of the limit: at 1 they are compacted, at 2 no more are accepted."""
     return max(
-        patched.bytes / limits.FOLD_BYTES_MAX,
-        patched.patches / limits.FOLD_PATCHES_MAX,
-        patched.chunks / limits.FOLD_CHUNKS_MAX,
+        patched.bytes / FOLD_BYTES_MAX,
+        patched.patches / FOLD_PATCHES_MAX,
+        patched.chunks / FOLD_CHUNKS_MAX,
     )
 
 
 def _is_compaction_due(patched: PatchedContent) -> bool:
     written = min(patched.size, patched.chunks * limits.CHUNK_BYTES)
     return patch_series_fill_ratio(patched) >= 1 or patched.bytes >= max(
-        limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES
+        limits.SEALED_BYTES_MIN, written / FOLD_COST_TIMES
     )
 
 
@@ -56,7 +64,7 @@ class PatchCompactor:
         self._reader, self._consensus, self._background = context.reader, context.consensus, context.background
         self._copier, self._proposer, self._sender, self._uploads = copier, copier.proposer, copier.sender, uploads
         self._compactions: dict[int, asyncio.Task[None]] = {}  # by patch series
-        self._semaphore = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
+        self._semaphore = asyncio.Semaphore(FOLDS_AT_ONCE_MAX)
         self._housekeeping = context.housekeeping
         self._clock, self._failed_s = context.clock, float("-inf")
         self._last_seen_series = 0  # the newest series that the previous round saw
@@ -67,7 +75,7 @@ class PatchCompactor:
         if (
             patched is not None
             and _is_compaction_due(patched)
-            and self._clock.monotonic() > self._failed_s + limits.FOLD_PAUSE_S
+            and self._clock.monotonic() > self._failed_s + FOLD_PAUSE_S
         ):
             self._start_compaction(patched)
 

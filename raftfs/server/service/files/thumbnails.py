@@ -16,13 +16,20 @@ from raftfs.common.interpreter import python_command
 from raftfs.errors import NoThumbnail, Overloaded
 from raftfs.server.service.files.reads import OpenFile
 
+THUMBNAIL_PIXELS_MAX: Final = 50_000_000  # of the decoded image; a JPEG is decoded at an eighth of its size
+THUMBNAIL_MEMORY_BYTES_MAX: Final = 768 * 1024 * 1024  # address space of the worker process
+THUMBNAIL_S_MAX: Final = 10.0  # per image
+THUMBNAILS_AT_ONCE_MAX: Final = 2
+THUMBNAILS_WAITING_MAX: Final = 200  # requests
+THUMBNAILS_KEPT_BYTES_MAX: Final = 32 * 1024 * 1024  # per node, in memory
+
 _WORKER_SCRIPT: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
 _EXIT_NO_PILLOW: Final = 3
 _WORKER_ARGUMENTS: Final = (
     limits.THUMBNAIL_SIDE_PIXELS,
-    limits.THUMBNAIL_PIXELS_MAX,
-    limits.THUMBNAIL_MEMORY_BYTES_MAX,
-    round(limits.THUMBNAIL_S_MAX),
+    THUMBNAIL_PIXELS_MAX,
+    THUMBNAIL_MEMORY_BYTES_MAX,
+    round(THUMBNAIL_S_MAX),
 )
 
 
@@ -31,7 +38,7 @@ class ThumbnailService:
         # (inode, content revision) → the thumbnail, or the reason why there is none
         self._cache: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
         self._cached_bytes = 0
-        self._semaphore = asyncio.Semaphore(limits.THUMBNAILS_AT_ONCE_MAX)
+        self._semaphore = asyncio.Semaphore(THUMBNAILS_AT_ONCE_MAX)
         self._waiting = 0
 
     async def get(self, opened: OpenFile, timeout_s: float) -> bytes:
@@ -40,7 +47,7 @@ class ThumbnailService:
         key = stat.inode, stat.contents_revision
         found = self._get_cached(key)
         if found is None:
-            if self._waiting >= limits.THUMBNAILS_WAITING_MAX:
+            if self._waiting >= THUMBNAILS_WAITING_MAX:
                 raise Overloaded("too many thumbnails were requested at once", retry_after_s=1.0)
             self._waiting += 1
             try:
@@ -65,7 +72,7 @@ class ThumbnailService:
     def _add_to_cache(self, key: tuple[int, int], found: bytes | str) -> None:
         self._cache[key] = found
         self._cached_bytes += _cache_entry_bytes(found)
-        while self._cached_bytes > limits.THUMBNAILS_KEPT_BYTES_MAX:
+        while self._cached_bytes > THUMBNAILS_KEPT_BYTES_MAX:
             self._cached_bytes -= _cache_entry_bytes(self._cache.popitem(last=False)[1])
 
 
@@ -83,7 +90,7 @@ async def _generate_thumbnail(opened: OpenFile) -> bytes | str:
     )
     try:
         # The worker limits its own CPU time; this timeout covers a busy machine or slow input.
-        async with asyncio.timeout(2 * limits.THUMBNAIL_S_MAX):
+        async with asyncio.timeout(2 * THUMBNAIL_S_MAX):
             await _send_image_to_worker(opened, process)
             image, problem = await process.communicate()
     except TimeoutError:

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.common.contexts import fresh_context
@@ -24,6 +24,9 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Event, Reader, changes_seen_under_prefix
 from raftfs.server.state.reads.history import list_events
 from raftfs.server.state.reads.position import require_on_timeline
+
+WATCH_POLL_S: Final = 0.02  # how often a node with watches checks for changes
+WATCH_CONTACT_S_MAX: Final = 5.0  # a node that has not heard from a leader for this long ends its watches
 
 
 class WatchRegistry:
@@ -73,7 +76,7 @@ class WatchRegistry:
         if self._poll_task is None:
             self._consensus.set_watched(True)
             self._poll_task = self._background.spawn(
-                run_periodically(limits.WATCH_POLL_S, self._wake_watches_on_new_revision, "watches"), "watches"
+                run_periodically(WATCH_POLL_S, self._wake_watches_on_new_revision, "watches"), "watches"
             )
         try:
             # The client's last event may have come from a node that was ahead of this one.
@@ -109,7 +112,7 @@ class WatchRegistry:
 
     def has_leader_contact(self) -> bool:
         contact_s = self._consensus.leadership.since_leader_contact_s()
-        is_recent = contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
+        is_recent = contact_s is not None and contact_s <= WATCH_CONTACT_S_MAX
         return is_recent and self._consensus.rejoin_reason is None
 
     async def _wake_watches_on_new_revision(self) -> None:

@@ -5,7 +5,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Set
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
@@ -26,6 +26,9 @@ from raftfs.server.state.reads.chunks import chunks_in_slot, is_chunk_referenced
 from raftfs.server.state.reads.housekeeping import has_expired_uploads, needs_pruning
 
 _log = logging.getLogger(__name__)
+
+COMPARED_CHUNKS_PER_ROUND: Final = 10_000  # chunk files that a collection searches for garbage after a crash
+SUSPECT_CHUNKS_PER_READ: Final = 500  # looked up in one read transaction
 
 
 async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
@@ -109,8 +112,8 @@ class GarbageCollector:
     def _check_suspects(self, reader: Reader) -> None:
         """Start the grace period of the chunks that were stored or released since the last round and are garbage."""
         with self._store.garbage.checking_suspects() as suspects:
-            for first in range(0, len(suspects), limits.SUSPECT_CHUNKS_PER_READ):
-                batch = suspects[first : first + limits.SUSPECT_CHUNKS_PER_READ]
+            for first in range(0, len(suspects), SUSPECT_CHUNKS_PER_READ):
+                batch = suspects[first : first + SUSPECT_CHUNKS_PER_READ]
                 with reader.transaction():
                     unreferenced = [digest for digest in batch if not reader.run_query(is_chunk_referenced, digest)]
                 self._store.report_unreferenced(unreferenced)
@@ -120,7 +123,7 @@ class GarbageCollector:
         garbage = self._store.garbage
         if not garbage.slots_to_compare():
             return
-        budget = limits.COMPARED_CHUNKS_PER_URGENT_ROUND if is_urgent else limits.COMPARED_CHUNKS_PER_ROUND
+        budget = limits.COMPARED_CHUNKS_PER_URGENT_ROUND if is_urgent else COMPARED_CHUNKS_PER_ROUND
         for slot in await self._reader.call(lambda _: self._skip_empty_slots()):
             if budget <= 0 or not garbage.has_capacity:
                 return

@@ -9,7 +9,7 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
@@ -36,6 +36,10 @@ from raftfs.server.state.storage.repacking import count_reclaimable_bytes
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 
 _log = logging.getLogger(__name__)
+
+EXPENDABLE_CANDIDATES_MAX: Final = 100_000  # the oldest expendable versions that one search finds
+EXPENDABLE_REST_TIMES: Final = 10  # the pause after a search, as a multiple of its duration
+EXPENDABLE_WARNING_S: Final = 3600.0  # the warning about a bucket continues for this long after its pruning
 
 
 class _PrunedData(NamedTuple):
@@ -86,7 +90,7 @@ class ExpendableHistoryPruner:
         self._thread = thread
         self._trends = {content: DiskTrends() for content in DiskContent}
         self._observed_index = -1
-        self._pruned = {content: deque[_PrunedData](maxlen=limits.EXPENDABLE_CANDIDATES_MAX) for content in DiskContent}
+        self._pruned = {content: deque[_PrunedData](maxlen=EXPENDABLE_CANDIDATES_MAX) for content in DiskContent}
         self._at_risk: dict[DiskContent, set[str]] = {}
         self._warn_until_s: dict[str, float] = {}  # by the name of a bucket that was pruned
         self._next_round_s = 0.0
@@ -157,7 +161,7 @@ class ExpendableHistoryPruner:
         disks = await self._describe_disks(content)
         self._at_risk[content] = shortage_policy.find_buckets_at_risk(disks, histories)
         cuts = shortage_policy.plan_cuts(disks, histories)
-        rest_s = limits.EXPENDABLE_REST_TIMES * duration_s
+        rest_s = EXPENDABLE_REST_TIMES * duration_s
         if any(disk.forecast_shortfall(2 * growth_bytes_max) for disk in disks):  # writers could outrun a long pause
             rest_s = duration_s
         self._next_round_s = max(self._next_round_s, context.clock.monotonic() + rest_s)
@@ -289,12 +293,12 @@ class ExpendableHistoryPruner:
     def _warn(self, bucket: str) -> None:
         if bucket not in self._warn_until_s:
             _log.warning("disk space is running out: pruning the oldest history of the bucket %r", bucket)
-        self._warn_until_s[bucket] = self._context.clock.monotonic() + limits.EXPENDABLE_WARNING_S
+        self._warn_until_s[bucket] = self._context.clock.monotonic() + EXPENDABLE_WARNING_S
 
 
 def _find_versions(reader: Reader, bucket: str, after: NominatedVersion | None, last: Candidate) -> list[Candidate]:
     """Return the next versions up to ``last``. After a clock was set back, an earlier one can have a later time."""
-    found = find_oldest_candidates(reader, after, limits.EXPENDABLE_CANDIDATES_MAX, bucket)
+    found = find_oldest_candidates(reader, after, EXPENDABLE_CANDIDATES_MAX, bucket)
     end = pruning_order(last.version)
     return [one for one in found if pruning_order(one.version) <= end and one.ended_ms <= last.ended_ms]
 

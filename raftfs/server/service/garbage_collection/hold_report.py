@@ -2,14 +2,16 @@
 
 import sqlite3
 from collections.abc import Mapping
+from typing import Final
 
-from raftfs import limits
 from raftfs.server.service.caller import NODE
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.read_holds import Claim, DelayingReader
 from raftfs.server.service.workers import paced
 from raftfs.server.state.history.hold_effects import HoldEffects
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
+
+HOLD_REPORT_READERS_MAX: Final = 20  # that one node names in the status
 
 
 async def update_hold_report(context: ServiceContext) -> None:
@@ -32,4 +34,4 @@ def _find_delaying_readers(db: sqlite3.Connection, ages_s: Mapping[Claim, float]
         if delay is not None:
             found.append(DelayingReader(claim.token, claim.hold.path, int(age_s), delay))
     found.sort(key=lambda reader: reader.delays != "erasure")
-    return tuple(found[: limits.HOLD_REPORT_READERS_MAX])
+    return tuple(found[:HOLD_REPORT_READERS_MAX])

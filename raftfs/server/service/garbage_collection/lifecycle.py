@@ -4,6 +4,7 @@ repeats the passes that were in progress."""
 import logging
 from collections import Counter, deque
 from dataclasses import dataclass, field
+from typing import Final
 
 from raftfs import limits
 from raftfs.errors import Overloaded, PreconditionFailed, StorageFull, Unavailable
@@ -18,6 +19,13 @@ from raftfs.server.state.lifecycle.table import list_due_passes
 from raftfs.server.state.lifecycle_records import PassTotals
 
 _log = logging.getLogger(__name__)
+
+LIFECYCLE_RETRY_S: Final = 10.0  # before a pass is repeated that full disks have blocked
+LIFECYCLE_PASSES_MAX: Final = 100  # in progress at a time
+LIFECYCLE_BATCH_FILES: Final = 32  # expired by one command, during which no node applies other writes
+LIFECYCLE_BATCH_HISTORY_ROWS: Final = 64  # read by one command that deletes versions, which takes about as long
+LIFECYCLE_BATCH_LATENCY_S: Final = 0.010  # where commands take n times this long, batches are n times as large
+LIFECYCLE_BATCH_TIMES_MAX: Final = 8  # the largest such n
 
 
 @dataclass
@@ -56,7 +64,7 @@ class LifecycleWorker:
     def _runnable_passes(self) -> list[_Pass]:
         due = []
         if self._retention.may_delete_by_age:
-            due = self._reader.run_query(list_due_passes, self._clocks.time_ms(), limits.LIFECYCLE_PASSES_MAX)
+            due = self._reader.run_query(list_due_passes, self._clocks.time_ms(), LIFECYCLE_PASSES_MAX)
         known = {one.version: one for one in self._passes}
         self._passes = [known.get(version) or _Pass(path, version) for path, version in due]
         return [one for one in self._passes if one.resume_s <= self._clock.monotonic()]
@@ -77,7 +85,7 @@ class LifecycleWorker:
             return
         if one.blocked:  # the pass stays due, and so becomes overdue
             _log.warning("cannot delete the expired files in %s: %s", one.path, one.blocked)
-            one.blocked, one.resume_s = "", self._clock.monotonic() + limits.LIFECYCLE_RETRY_S
+            one.blocked, one.resume_s = "", self._clock.monotonic() + LIFECYCLE_RETRY_S
             del one.totals["locked"]
             return
         self._passes.remove(one)
@@ -90,7 +98,7 @@ class LifecycleWorker:
         holds = self._retention.holds.start_run()
         paths_per_row = len(histories) / rows
         while histories:
-            count = max(1, int(self._scaled(limits.LIFECYCLE_BATCH_HISTORY_ROWS) * paths_per_row))
+            count = max(1, int(self._scaled(LIFECYCLE_BATCH_HISTORY_ROWS) * paths_per_row))
             result = await self._propose(Expire(one.path, one.version, histories=histories[:count]), holds)
             one.totals.update(
                 versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)
@@ -99,7 +107,7 @@ class LifecycleWorker:
 
     async def _expire_files(self, one: _Pass, files: list[SourceFile]) -> None:
         while files:
-            count = self._scaled(limits.LIFECYCLE_BATCH_FILES)
+            count = self._scaled(LIFECYCLE_BATCH_FILES)
             command, files = Expire(one.path, one.version, files[:count]), files[count:]
             try:
                 result = await self._propose(command, holds=None)
@@ -110,8 +118,8 @@ class LifecycleWorker:
 
     def _scaled(self, batch: int) -> int:
         """Enlarge a batch if commits are slow. It then still adds little to other writes, and passes keep up."""
-        scale = min(self._latencies_s) / limits.LIFECYCLE_BATCH_LATENCY_S
-        return int(batch * min(max(1, scale), limits.LIFECYCLE_BATCH_TIMES_MAX))
+        scale = min(self._latencies_s) / LIFECYCLE_BATCH_LATENCY_S
+        return int(batch * min(max(1, scale), LIFECYCLE_BATCH_TIMES_MAX))
 
     async def _propose(self, command: Expire, holds: RecentHolds | None) -> Result:
         async def commit() -> Result:

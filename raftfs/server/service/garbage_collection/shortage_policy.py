@@ -10,6 +10,10 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 
+EXPENDABLE_SHORTAGE_S_MIN: Final = 10.0  # a shortage must last this long, and as long as garbage collection takes
+EXPENDABLE_USEFUL_PERCENTS_MIN: Final = 1  # of a disk; histories that together are smaller are not pruned for space
+EXPENDABLE_USEFUL_BYTES: Final = 1024**3  # replaces that share on a large disk
+
 _SLICES: Final = 3  # growth is steady if each of this many parts of a period has some; one burst can touch two
 _PERIODS_IN_DELAYS: Final = (1, 2, 4, 8, 16)  # the longer ones find an application that compacts every hour
 _GROWTH_RATIO_MAX: Final = 10  # a history that grows this many times slower than another is not what fills the disk
@@ -21,7 +25,7 @@ class Timing(NamedTuple):
     @property
     def lasting_s(self) -> float:
         """A shorter shortage may end by itself, when the garbage is collected or another program has finished."""
-        return max(self.collection_delay_s, limits.EXPENDABLE_SHORTAGE_S_MIN)
+        return max(self.collection_delay_s, EXPENDABLE_SHORTAGE_S_MIN)
 
     @property
     def forecast_s(self) -> float:
@@ -56,7 +60,7 @@ class Disk(NamedTuple):
     @property
     def useful_bytes_min(self) -> int:
         """Freeing less makes no difference to this disk."""
-        return min(self.total_bytes * limits.EXPENDABLE_USEFUL_PERCENTS_MIN // 100, limits.EXPENDABLE_USEFUL_BYTES)
+        return min(self.total_bytes * EXPENDABLE_USEFUL_PERCENTS_MIN // 100, EXPENDABLE_USEFUL_BYTES)
 
     @property
     def lasting_shortfall(self) -> int:

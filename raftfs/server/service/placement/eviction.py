@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
@@ -20,6 +20,10 @@ from raftfs.server.state.commands import Placement
 from raftfs.server.state.reads.chunks import find_chunks
 
 _log = logging.getLogger(__name__)
+
+TRIM_PAGE_CHUNKS: Final = 256  # chunks about which the other members are queried at once
+TRIM_SAMPLE_CHUNKS: Final = 16  # queried per round in a slot whose replica owners lacked more chunks than this
+TRIM_LOOK_BYTES: Final = 4096  # charged to the scrub's rate limit for each check whether a chunk exists
 
 
 class _StalledSlot(NamedTuple):
@@ -74,8 +78,8 @@ class ReplicaEvictor:
             return
         names = sorted(await self._workers.run(self._store.digests_in_slot, slot))
         awaited: list[bytes] = []  # chunks that an owner lacks
-        for start in range(0, len(names), limits.TRIM_PAGE_CHUNKS):
-            lengths = await self._thread.call(partial(_read_lengths, names[start : start + limits.TRIM_PAGE_CHUNKS]))
+        for start in range(0, len(names), TRIM_PAGE_CHUNKS):
+            lengths = await self._thread.call(partial(_read_lengths, names[start : start + TRIM_PAGE_CHUNKS]))
             for digests in _split_into_pages(lengths):
                 replicated = await self._select_on_all_owners(table, slot, digests)
                 awaited += sorted(set(digests).difference(replicated))
@@ -83,12 +87,12 @@ class ReplicaEvictor:
                     await self._throttle.acquire(sum(lengths[digest] for digest in replicated))
                     await self._confirm_and_evict(table, slot, replicated)
                     await self._purge_evicted_if_space_low()
-        if len(awaited) > limits.TRIM_SAMPLE_CHUNKS:
-            rounds = len(awaited) // limits.TRIM_SAMPLE_CHUNKS
-            self._stalled_slots[slot] = _StalledSlot(table.number, awaited[: limits.TRIM_SAMPLE_CHUNKS], rounds)
+        if len(awaited) > TRIM_SAMPLE_CHUNKS:
+            rounds = len(awaited) // TRIM_SAMPLE_CHUNKS
+            self._stalled_slots[slot] = _StalledSlot(table.number, awaited[:TRIM_SAMPLE_CHUNKS], rounds)
 
     async def _select_on_all_owners(self, table: Placement, slot: int, digests: Sequence[bytes]) -> list[bytes]:
-        await self._throttle.acquire(limits.TRIM_LOOK_BYTES * len(digests))
+        await self._throttle.acquire(TRIM_LOOK_BYTES * len(digests))
         peers, _ = await self._replicas.locate_replicas(digests)
         return [digest for digest in digests if set(table.slots[slot]) <= set(peers[digest])]
 
@@ -154,7 +158,7 @@ class ReplicaEvictor:
 
     async def _on_confirm_replicas_request(self, _peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node owns the chunk and has verified it, otherwise 0."""
-        digests = parse_digests(payload, limits.TRIM_PAGE_CHUNKS)
+        digests = parse_digests(payload, TRIM_PAGE_CHUNKS)
         # A rejoining member's table may be wrong, and its peer would evict on the strength of it.
         if self._consensus.rejoin_reason is not None:
             return bytes(len(digests))
@@ -186,7 +190,7 @@ def _split_into_pages(lengths: dict[bytes, int]) -> Iterator[list[bytes]]:
     for digest, length in lengths.items():
         page.append(digest)
         size += length
-        if len(page) == limits.TRIM_PAGE_CHUNKS or size >= limits.TRIM_PAGE_BYTES:
+        if len(page) == TRIM_PAGE_CHUNKS or size >= limits.TRIM_PAGE_BYTES:
             yield page
             page, size = [], 0
     if page:

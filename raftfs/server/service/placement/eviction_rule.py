@@ -19,8 +19,9 @@ order of tables, so it holds even if a crash reverts a member's state to an olde
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.server.state.commands import Placement
+
+TRIM_ANSWERS_S_MAX: Final = 60.0  # a replica is evicted only on the basis of newer responses from other members
 
 
 class EvictionInputs(NamedTuple):
@@ -58,7 +59,7 @@ def table_is_unchanged(case: EvictionInputs) -> bool:
 
 def confirmations_are_fresh(case: EvictionInputs) -> bool:
     """Return True if the owners confirmed so recently that two disks cannot have failed and been replaced since."""
-    return 0 <= case.now_s - case.requested_s < limits.TRIM_ANSWERS_S_MAX
+    return 0 <= case.now_s - case.requested_s < TRIM_ANSWERS_S_MAX
 
 
 Condition = Callable[[EvictionInputs], bool]

@@ -22,6 +22,8 @@ from raftfs.server.state.commands import Placement
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from raftfs.server.state.reads.chunks import chunks_by_digest
 
+BLOCKING_FILES_SHOWN_MAX: Final = 10  # named when a member cannot be removed or replaced
+
 _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finished in the meantime
 _PAUSE_FACTOR: Final = 3  # after an objection, the next check waits this many times as long as the last one took
 
@@ -263,8 +265,8 @@ def _describe_files(uses: list[ChunkUse], *, is_partial: bool) -> str:
     names = list(dict.fromkeys(use.path + suffixes[use.kind] for use in uses))
     if not names:
         return ""
-    shown = ", ".join(names[: limits.BLOCKING_FILES_SHOWN_MAX])
-    hidden = len(names) - limits.BLOCKING_FILES_SHOWN_MAX
+    shown = ", ".join(names[:BLOCKING_FILES_SHOWN_MAX])
+    hidden = len(names) - BLOCKING_FILES_SHOWN_MAX
     if is_partial:
         return f" of {shown} and probably others"
     return f" of {shown} and {hidden} more" if hidden > 0 else f" of {shown}"

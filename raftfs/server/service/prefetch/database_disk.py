@@ -5,11 +5,12 @@ import math
 from contextlib import suppress
 from typing import Final
 
-from raftfs import limits
 from raftfs.common.disk.cache_probe import measure_read_s, sample_uncached_pages
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import WorkerPool
 from raftfs.server.state import StateMachine
+
+PREFETCH_SLOW_READ_S: Final = 0.004  # half a rotation of a hard disk; a cloud volume needs about a millisecond
 
 _MEASUREMENT_S_MAX: Final = 0.1
 _PROBE_VALID_TIMES: Final = 30  # a probe is valid for this multiple of its duration, so that probing costs little
@@ -66,7 +67,7 @@ class DatabaseDisk:
             self._measurement = self._context.background.spawn(reads, "read latency")
         with suppress(TimeoutError, OSError):
             latency_s = await asyncio.wait_for(asyncio.shield(self._measurement), _MEASUREMENT_S_MAX)
-            return latency_s >= limits.PREFETCH_SLOW_READ_S
+            return latency_s >= PREFETCH_SLOW_READ_S
         return True
 
     async def finish_checkpoint(self, deadline_s: float) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import islice
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk.read_errors import DiskFailed
@@ -14,6 +15,9 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.repair.scrub_pace import ScrubStep, digest_position
 from raftfs.server.state import Reader
 from raftfs.server.state.reads.chunks import chunks_by_digest, find_chunks, is_chunk_referenced
+
+SCRUB_CHUNKS: Final = 64  # small chunks that are verified at once
+SCRUB_NAMES: Final = 1000  # chunk files that are looked up in the database at once
 
 
 class ChunkScrubber:
@@ -76,19 +80,19 @@ class ChunkScrubber:
 
     def _report_next_unreferenced(self, reader: Reader, digests: Iterator[bytes]) -> bool:
         """Return True if there may be more files."""
-        batch = [*islice(digests, limits.SCRUB_NAMES)]
+        batch = [*islice(digests, SCRUB_NAMES)]
         with reader.transaction():
             unreferenced = [digest for digest in batch if not reader.run_query(is_chunk_referenced, digest)]
         # The scrub deletes nothing: only the collector has passed a barrier and knows the undecided chunks.
         self._store.report_unreferenced(unreferenced)
-        return len(batch) == limits.SCRUB_NAMES
+        return len(batch) == SCRUB_NAMES
 
 
 def _select_batch(reader: Reader, after: bytes) -> list[bytes]:
     """Return the next referenced digests in the slot of ``after``: one large chunk, or many small ones."""
     digests = []
     size = 0
-    for chunk in reader.run_query(chunks_by_digest, after, limits.SCRUB_CHUNKS):
+    for chunk in reader.run_query(chunks_by_digest, after, SCRUB_CHUNKS):
         if chunk.digest[0] != after[0] or size >= limits.CHUNK_BYTES:
             break
         digests.append(chunk.digest)

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -31,6 +32,13 @@ from raftfs.server.state.storage.packs import NO_PACK, CorruptContent
 
 _log = logging.getLogger(__name__)
 
+REPAIRS_AT_ONCE_MAX: Final = 4  # concurrent repair batches for reads that are waiting
+REPAIR_ROUND_S: Final = 1.0  # how often a node processes the corrupt small contents that it has encountered
+REPAIR_RETRY_S: Final = 5.0  # between two attempts to repair a small content
+REPAIR_RETRY_CONTENTS_MAX: Final = 32  # small contents that are retried with one request
+REPAIR_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024  # repaired contents that a node with a full disk keeps in memory
+REPAIR_RESCAN_S: Final = 3600.0  # how often a node verifies all packs while it has more corrupt contents than that
+
 
 class _UnrepairedContent(msgspec.Struct):
     detail: str  # pack and offset
@@ -46,7 +54,7 @@ def describe_uses(uses: Mapping[int, Sequence[ChunkUse]], content: int) -> str:
 
 
 def _split_into_batches(contents: Sequence[int]) -> Iterator[Sequence[int]]:
-    size = limits.REPAIR_RETRY_CONTENTS_MAX
+    size = REPAIR_RETRY_CONTENTS_MAX
     return (contents[start : start + size] for start in range(0, len(contents), size))
 
 
@@ -68,7 +76,7 @@ class ContentRepair:
         self._unrepaired: dict[int, _UnrepairedContent] = {}
         self._recent_repairs: dict[int, tuple[str, str]] = {}  # content → (description, source member)
         self._repairs_in_flight: dict[int, asyncio.Task[set[int]]] = {}  # keyed by the content that a read waits for
-        self._repair_semaphore = asyncio.Semaphore(limits.REPAIRS_AT_ONCE_MAX)
+        self._repair_semaphore = asyncio.Semaphore(REPAIRS_AT_ONCE_MAX)
         self._suspect_packs = set[int]()  # packs with corruption, which the next round verifies
         self._has_overflowed = False  # more contents are corrupt than ``_unrepaired`` can hold
         self._retry_at_s = self._rescan_at_s = 0.0
@@ -141,8 +149,8 @@ class ContentRepair:
         """Repair the contents that were missing at startup, then call ``run_round`` periodically."""
         self._suspect_packs.update([NO_PACK, *await self._thread.run_query(find_missing_or_truncated_packs)])
         while self._consensus.leader_id is None:  # noqa: ASYNC110 - no member is connected yet
-            await asyncio.sleep(limits.REPAIR_ROUND_S)
-        await run_periodically(limits.REPAIR_ROUND_S, self.run_round, "content repair")
+            await asyncio.sleep(REPAIR_ROUND_S)
+        await run_periodically(REPAIR_ROUND_S, self.run_round, "content repair")
 
     async def run_round(self) -> None:
         """Repair the contents that the state machine or a peer request found corrupt, and verify the rest of their
@@ -154,12 +162,12 @@ class ContentRepair:
             await self._repair_batch(await self._untrack_unless_corrupt(batch))
         now_s, repaired = self._clock.monotonic(), self.repaired_count
         if now_s >= self._retry_at_s:
-            self._retry_at_s = now_s + limits.REPAIR_RETRY_S
+            self._retry_at_s = now_s + REPAIR_RETRY_S
             await self._retry_failed_repairs()
         if self._has_overflowed and (
             self.repaired_count > repaired or not self._unrepaired or now_s >= self._rescan_at_s
         ):
-            self._has_overflowed, self._rescan_at_s = False, now_s + limits.REPAIR_RESCAN_S
+            self._has_overflowed, self._rescan_at_s = False, now_s + REPAIR_RESCAN_S
             await self.scan()
         elif packs := self._suspect_packs.copy():
             await self.scan(packs)
@@ -234,7 +242,7 @@ class ContentRepair:
                 raise StorageFull(self._space.describe())
             return await self._consensus.run_between_entries(partial(repair_corrupt_contents, contents=contents))
         except StorageFull:
-            if size + sum(map(len, self._in_memory_repairs.values())) > limits.REPAIR_MEMORY_BYTES_MAX:
+            if size + sum(map(len, self._in_memory_repairs.values())) > REPAIR_MEMORY_BYTES_MAX:
                 self._in_memory_repairs.clear()
             self._in_memory_repairs.update(contents)
             return set()

@@ -6,10 +6,10 @@ busy cluster it would never catch up. Followers retain the entries too, because 
 
 import logging
 from dataclasses import dataclass
+from typing import Final
 
 import msgspec
 
-from raftfs import limits
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import InvalidRequest
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
@@ -17,6 +17,10 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.repair.state_snapshot_protocol import Position
 
 _log = logging.getLogger(__name__)
+
+SNAPSHOT_LOG_S_MAX: Final = 3600.0  # the log is retained for a state snapshot's recipient until it stalls this long
+SNAPSHOT_LOG_BYTES_MAX: Final = 16 * 1024**3  # and up to this size, if at least as much disk space remains
+SNAPSHOT_LOG_BYTES_MIN: Final = 1024 * 1024  # releasing less would not help a full disk
 
 
 @dataclass(slots=True)
@@ -77,8 +81,8 @@ class LogRetention:
 
     def _exceeds_budget(self, index: int) -> bool:
         """Return True if the entries after ``index`` take more space than is left before the disk counts as full."""
-        budget = min(self._space.free_bytes - self._space.reserve_bytes, limits.SNAPSHOT_LOG_BYTES_MAX)
-        return self._retention.log_bytes_after(index) > max(budget, limits.SNAPSHOT_LOG_BYTES_MIN)
+        budget = min(self._space.free_bytes - self._space.reserve_bytes, SNAPSHOT_LOG_BYTES_MAX)
+        return self._retention.log_bytes_after(index) > max(budget, SNAPSHOT_LOG_BYTES_MIN)
 
     async def run_round(self) -> None:
         """Follow the progress of the members, and release the entries that are no longer retained for them."""
@@ -111,6 +115,6 @@ class LogRetention:
                 f"the {self._retention.log_bytes_after(hold.index) // 2**20} MiB of entries that it lacks exceed the "
                 f"disk budget ({self._space.describe()}). Free disk space, or reduce writes until it has caught up"
             )
-        if self._clock.monotonic() - hold.active_s > limits.SNAPSHOT_LOG_S_MAX:
-            return f"it has made no progress for {limits.SNAPSHOT_LOG_S_MAX / 60:.0f} minutes. Check its log"
+        if self._clock.monotonic() - hold.active_s > SNAPSHOT_LOG_S_MAX:
+            return f"it has made no progress for {SNAPSHOT_LOG_S_MAX / 60:.0f} minutes. Check its log"
         return None

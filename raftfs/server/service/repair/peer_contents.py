@@ -27,6 +27,8 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 
 _log = logging.getLogger(__name__)
 
+REPAIR_FETCH_S_MAX: Final = 10.0  # timeout for the response of another member
+
 StateHashes = tuple[tuple[int, bytes], ...]
 
 
@@ -91,7 +93,7 @@ class PeerContentExchange:
 
     async def _request_from_peer(self, peer: str, request: bytes) -> tuple[str, _ContentResponse]:
         try:
-            raw = await self._transport.request(peer, "content.get", request, timeout_s=limits.REPAIR_FETCH_S_MAX)
+            raw = await self._transport.request(peer, "content.get", request, timeout_s=REPAIR_FETCH_S_MAX)
             return peer, _decode_response(raw)
         except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest if the peer's release is too old
             _log.debug("%s did not send the requested file contents: %s", peer, error)

@@ -51,6 +51,11 @@ from raftfs.server.state.commands import UploadAbort
 
 _log = logging.getLogger(__name__)
 
+STATE_REST_S: Final = 3600.0  # between two replacements of a diverged state
+SCRUB_NOTE_S: Final = 60.0  # how often the scrub's position is saved
+SCRUB_RETRY_S: Final = 10.0  # backoff after running out of memory or file descriptors
+SCRUB_LOOK_S: Final = 60.0  # how often a node checks whether the next scrub is due
+
 _START_PASS_REQUEST: Final = b"start"
 _APPEND_ENTRY_REQUEST: Final = b"entry"
 _PROGRESS_FILE: Final = "scrub.json"
@@ -139,7 +144,7 @@ class Scrub:
         self._repair, repair.on_corruption = repair, self._increment_corruption_count
         self.bytes_read = 0  # since the process started
         # Intervals: between checks whether a pass is due, between saves of the progress, and between retries.
-        self.poll_s, self.save_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
+        self.poll_s, self.save_s, self.retry_s = SCRUB_LOOK_S, SCRUB_NOTE_S, SCRUB_RETRY_S
         self._transport.set_handler("scrub", self._on_scrub_request)
 
     def __repr__(self) -> str:
@@ -316,8 +321,8 @@ class Scrub:
         without serving reads: the cause persists, and the node would serve wrong data between replacements."""
         self._consensus.invalidate_state(error.detail)
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
-        if before_ms is not None and 0 <= now_ms - before_ms < limits.STATE_REST_S * 1000:
-            cooldown_s = limits.STATE_REST_S - (now_ms - before_ms) / 1000
+        if before_ms is not None and 0 <= now_ms - before_ms < STATE_REST_S * 1000:
+            cooldown_s = STATE_REST_S - (now_ms - before_ms) / 1000
             again = (
                 f"{error.detail}, for the second time: this member serves no reads for {cooldown_s / 60:.0f} minutes, "
                 "then fetches a state snapshot"

@@ -8,7 +8,8 @@ that order is the fraction of the files and bytes that has been read.
 
 from typing import Final, NamedTuple
 
-from raftfs import limits
+SCRUB_IDLE_BYTES_PER_S: Final = 1e6  # the scrub's pace unless its period requires more
+SCRUB_IDLE_FILES_PER_S: Final = 4.0  # the same for chunk files, in addition to their bytes
 
 _LATE_PERIOD_PARTS: Final = 10  # a pass that is late continues at the pace that covers everything in 1/N of the period
 _SAMPLE_FRACTION_MIN: Final = 1 / 256  # of the chunks, from which their total size is estimated
@@ -34,7 +35,7 @@ class ScrubPace(NamedTuple):
 
     def duration_s(self, step: ScrubStep, elapsed_s: float) -> float:
         """Return the time to allot to a step that ends ``elapsed_s`` after its pass began."""
-        idle_s = step.size / limits.SCRUB_IDLE_BYTES_PER_S + step.files / limits.SCRUB_IDLE_FILES_PER_S
+        idle_s = step.size / SCRUB_IDLE_BYTES_PER_S + step.files / SCRUB_IDLE_FILES_PER_S
         remaining_s = self.period_s / 2 - max(elapsed_s, 0)
         whole_pass_s = max(remaining_s / (1 - step.start), self.period_s / _LATE_PERIOD_PARTS)
         scheduled_s = whole_pass_s * (step.end - step.start)

@@ -31,6 +31,8 @@ from raftfs.server.service.repair.state_snapshot_installation import (
 from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo, hash_piece
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums
 
+SNAPSHOT_RESERVE_BYTES: Final = 512 * 1024  # reserved on a full disk for installing a state snapshot
+
 _PAGES_PER_PIECE: Final = limits.SNAPSHOT_PIECE_BYTES // PAGE_BYTES
 
 
@@ -82,7 +84,7 @@ class StateSnapshotDownload:
             self._checksums.reserve(size // PAGE_BYTES)
             Volume().set_allocation(self._path, size)
             with suppress(OSError):
-                Volume().set_allocation(self._directory / SLACK_FILE, limits.SNAPSHOT_RESERVE_BYTES + size // 256)
+                Volume().set_allocation(self._directory / SLACK_FILE, SNAPSHOT_RESERVE_BYTES + size // 256)
 
     def skip_stored_pieces(self, count_max: int) -> bool:
         """Advance ``received_bytes`` over the pieces that are intact on disk. Return True if there may be more than

@@ -6,6 +6,7 @@ import logging
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -28,6 +29,8 @@ from raftfs.server.service.repair.state_snapshot_protocol import (
 from raftfs.server.state import copy_database, copy_size_upper_bound, verify_database_copy
 
 log = logging.getLogger(__name__)
+
+SNAPSHOT_ANSWER_S: Final = 2.0  # how often a waiting member hears that its state snapshot is still being created
 
 _decode_piece_request = msgspec.msgpack.Decoder(PieceRequest).decode
 
@@ -77,7 +80,7 @@ class StateSnapshotSource:
             opening = self._open_tasks[peer] = self._background.spawn(
                 self._get_or_create_snapshot(peer), f"snapshot for {peer}"
             )
-        timeout_s = limits.SNAPSHOT_ANSWER_S if bytes(payload) == ACCEPTS_NOT_READY else None
+        timeout_s = SNAPSHOT_ANSWER_S if bytes(payload) == ACCEPTS_NOT_READY else None
         await asyncio.wait({opening}, timeout=timeout_s)
         if not opening.done():
             return msgspec.msgpack.encode(NOT_READY)

@@ -27,6 +27,9 @@ from raftfs.server.service.repair.state_snapshot_protocol import ACCEPTS_NOT_REA
 
 log = logging.getLogger(__name__)
 
+SNAPSHOT_COPY_S_MAX: Final = 600.0
+SNAPSHOT_PROGRESS_S: Final = 10.0  # how often a member logs the progress of a state transfer
+
 _PIECES_PER_STEP: Final = 16  # checked on disk in one call, which a stopping node has to wait for
 _decode_snapshot_info = msgspec.msgpack.Decoder(StateSnapshotInfo).decode
 
@@ -207,7 +210,7 @@ class StateSnapshotFetcher:
             while True:
                 # Older releases respond only once the snapshot exists.
                 response = await self._transport.request(
-                    leader, "snapshot.open", ACCEPTS_NOT_READY, timeout_s=limits.SNAPSHOT_COPY_S_MAX
+                    leader, "snapshot.open", ACCEPTS_NOT_READY, timeout_s=SNAPSHOT_COPY_S_MAX
                 )
                 if (info := _decode_snapshot_info(response)).number:
                     return info
@@ -224,7 +227,7 @@ class StateSnapshotFetcher:
             log.info("resuming the transfer of the state snapshot: %s", self.describe_progress())
         reported_s = self._clock.monotonic()
         while download.received_bytes < download.info.size:
-            if self._clock.monotonic() - reported_s >= limits.SNAPSHOT_PROGRESS_S:
+            if self._clock.monotonic() - reported_s >= SNAPSHOT_PROGRESS_S:
                 reported_s = self._clock.monotonic()
                 log.info("fetching a state snapshot: %s", self.describe_progress())
                 await self._require_log_retention(download.info.index)

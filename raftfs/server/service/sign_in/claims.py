@@ -6,11 +6,12 @@ or if ``userinfo`` failed. An unknown claim grants nothing, but is no evidence t
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftfs import limits
 from raftfs.models.binding_conditions import DISPLAY_CLAIMS
 from raftfs.server.state.commands import Binding, ClaimCondition, Person
+
+DISPLAY_NAME_CHARACTERS_MAX: Final = 128  # longer names are truncated
 
 Claims: TypeAlias = Mapping[str, Any]
 
@@ -30,7 +31,7 @@ class Match(NamedTuple):
 
 def identify_person(provider: str, claims: Claims) -> Person:
     name = next((text for claim in DISPLAY_CLAIMS if isinstance(text := claims.get(claim), str) and text), "")
-    return Person(provider, claims["sub"], "".join(filter(str.isprintable, name[: limits.DISPLAY_NAME_CHARACTERS_MAX])))
+    return Person(provider, claims["sub"], "".join(filter(str.isprintable, name[:DISPLAY_NAME_CHARACTERS_MAX])))
 
 
 def claim_values(claims: Claims, name: str) -> Iterator[str]:

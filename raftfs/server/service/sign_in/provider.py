@@ -34,6 +34,13 @@ lazy from raftfs.config import ProviderConfig
 
 log = logging.getLogger(__name__)
 
+PROVIDER_REQUEST_S_MAX: Final = 4.0  # for one request to an identity provider
+PROVIDER_REQUESTS_PER_S_MAX: Final = 50  # codes that one node redeems, or device flows it starts, at one provider
+PROVIDER_RETRY_S: Final = 5.0  # after a failure, the discovery document and the keys are not requested for this long
+PROVIDER_RELOAD_S_MIN: Final = 10.0  # between reloads of a provider's keys that unknown keys in JWTs cause
+PROVIDER_CACHE_S: Final = 300.0  # the discovery document and the keys are reloaded at their first use after this time
+PROVIDER_STALE_S_MAX: Final = 3600.0  # while they cannot be reloaded, they are used up to this age
+
 _Url = Annotated[str, msgspec.Meta(pattern=r"^https?://[!-~]+\Z")]
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
@@ -120,9 +127,9 @@ class IdentityProvider:
 
     async def discover(self, *, allow_stale: bool = True) -> Discovered:
         """Return the discovery document and the keys, loading them unless they are cached."""
-        if self._cached(limits.PROVIDER_CACHE_S) is None:
+        if self._cached(PROVIDER_CACHE_S) is None:
             await self._load_once()
-        if (found := self._cached(limits.PROVIDER_STALE_S_MAX if allow_stale else limits.PROVIDER_CACHE_S)) is None:
+        if (found := self._cached(PROVIDER_STALE_S_MAX if allow_stale else PROVIDER_CACHE_S)) is None:
             raise ProviderUnavailable(self._failure, outcome="not_applied")
         return found
 
@@ -146,7 +153,7 @@ class IdentityProvider:
         if jwt.is_signed_by((await self.discover()).keys):
             return True
         if self._loading is not None or self._monotonic_s() >= self._reload_s:  # the keys may have been rotated
-            self._reload_s = self._monotonic_s() + limits.PROVIDER_RELOAD_S_MIN
+            self._reload_s = self._monotonic_s() + PROVIDER_RELOAD_S_MIN
             await self._load_once()
         return jwt.is_signed_by((await self.discover()).keys)
 
@@ -233,7 +240,7 @@ class IdentityProvider:
         except (ProviderUnavailable, ConfigError) as error:
             if error.detail != self._failure:
                 log.warning("%s", error.detail)
-            self._failure, self._retry_s = error.detail, self._monotonic_s() + limits.PROVIDER_RETRY_S
+            self._failure, self._retry_s = error.detail, self._monotonic_s() + PROVIDER_RETRY_S
         finally:
             self._loading = None
 
@@ -279,7 +286,7 @@ class IdentityProvider:
 
     async def _post_with(self, method: str, url: str, form: dict[str, str], files: ProviderFiles) -> _Response:
         name = self.config.name
-        self._rate_limiter.take(name, f"sign-in with {name}", limits.PROVIDER_REQUESTS_PER_S_MAX, self._monotonic_s())
+        self._rate_limiter.take(name, f"sign-in with {name}", PROVIDER_REQUESTS_PER_S_MAX, self._monotonic_s())
         client_id = self.config.client_id or ""
         secret = redact(files.client_secret or "")
         if method == _BASIC:  # Okta rejects a request that also names the client in the form
@@ -313,7 +320,7 @@ class IdentityProvider:
             if may_use_proxy and authorization is None:
                 target = await to_thread(with_netrc_credentials, target)
             async with (
-                asyncio.timeout(limits.PROVIDER_REQUEST_S_MAX),
+                asyncio.timeout(PROVIDER_REQUEST_S_MAX),
                 aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
                 session.request(
                     method, target, data=form, headers=headers, allow_redirects=False, proxy=proxy
@@ -322,7 +329,7 @@ class IdentityProvider:
                 body = await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)
                 return _Response(url, response.status, response.content_type, body)
         except TimeoutError:
-            raise self.unavailable(f"{url} did not respond within {limits.PROVIDER_REQUEST_S_MAX:g} s") from None
+            raise self.unavailable(f"{url} did not respond within {PROVIDER_REQUEST_S_MAX:g} s") from None
         except aiohttp.ClientConnectorCertificateError as error:
             reason = getattr(error.certificate_error, "verify_message", "")
             raise self.unavailable(f"the certificate of {url} is not trusted ({reason}): check the key ca") from None

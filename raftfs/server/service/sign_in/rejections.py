@@ -19,6 +19,9 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.sign_in.claims import Claims, identify_person, values_of
 from raftfs.server.state.reads.access import read_bindings
 
+REJECTED_CLAIMS_BYTES_MAX: Final = 16 * 1024  # of one rejected sign-in
+REJECTIONS_ASK_S: Final = 2.0  # how long a node waits for the rejected sign-ins of another member
+
 _RPC: Final = "sign_in.rejections"
 _SECRET_CLAIMS: Final = ("_claim_sources", "nonce", "at_hash", "c_hash", "sid")
 """No binding needs these, and ``_claim_sources`` can contain an access token."""
@@ -76,7 +79,7 @@ class RejectionLog:
 
     async def _ask(self, peer: str) -> RejectedSignInList | None:
         try:
-            response = await self._context.transport.request(peer, _RPC, b"", timeout_s=limits.REJECTIONS_ASK_S)
+            response = await self._context.transport.request(peer, _RPC, b"", timeout_s=REJECTIONS_ASK_S)
             return RejectedSignInList.model_validate_json(bytes(response))
         except RaftfsError, ValidationError:
             return None
@@ -89,7 +92,7 @@ def summarize_claims(claims: Claims, bound: Collection[str]) -> tuple[dict[str, 
     """Return the values of each claim, as conditions see them, and whether some were left out because of their size.
     The ``bound`` claims come first."""
     summary: dict[str, list[str]] = {}
-    free_bytes = limits.REJECTED_CLAIMS_BYTES_MAX
+    free_bytes = REJECTED_CLAIMS_BYTES_MAX
     is_truncated = False
     public = {name: value for name, value in claims.items() if name not in _SECRET_CLAIMS}
     for name, values in sorted(_flatten(public), key=lambda pair: pair[0] not in bound):

@@ -37,6 +37,8 @@ lazy from raftfs.server.service.sign_in.verification import Jwt, quoted
 
 log = logging.getLogger(__name__)
 
+SESSIONS_PER_S_MAX: Final = 50  # for one person or workload
+
 _PROVIDER_SHARE: Final = 0.8  # of a request's time, so that the caller learns why the request failed
 
 
@@ -181,7 +183,7 @@ class SignInService:
                     await self._proposer.propose(command, timeout_s=timeout_s)
             raise _rejection(person, claims, match, userinfo_error)
         now_s = self._context.clock.monotonic()
-        self._rate_limiter.take(name, f"signing in as {name}", limits.SESSIONS_PER_S_MAX, now_s)
+        self._rate_limiter.take(name, f"signing in as {name}", SESSIONS_PER_S_MAX, now_s)
         await self._proposer.propose(command, timeout_s=timeout_s)
         if match.undecided:
             reason = "the provider withheld a claim" if userinfo_error is None else userinfo_error.detail

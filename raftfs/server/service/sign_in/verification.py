@@ -13,6 +13,9 @@ from joserfc.jwk import JWKRegistry, Key, RSAKey
 from raftfs import limits
 from raftfs.errors import InvalidJwt, JwtExpired
 
+JWT_CLOCK_SKEW_S_MAX: Final = 60  # tolerated between the provider's clock and the cluster time
+PROVIDER_KEYS_MAX: Final = 100  # further keys of a provider are ignored
+
 ALGORITHMS: Final = (
     "RS256",
     "RS384",
@@ -40,7 +43,7 @@ warnings.filterwarnings("ignore", category=SecurityWarning)  # about the name "E
 def import_keys(entries: Sequence[Any]) -> list[Key]:
     """Return the usable public keys of a JWKS. Others are skipped, as RFC 7517 requires."""
     keys = []
-    for entry in entries[: limits.PROVIDER_KEYS_MAX]:
+    for entry in entries[:PROVIDER_KEYS_MAX]:
         with suppress(*_MALFORMED):
             key = JWKRegistry.import_key(entry)
             is_weak = isinstance(key, RSAKey) and key.public_key.key_size < _RSA_BITS_MIN
@@ -87,7 +90,7 @@ class Jwt:
             raise InvalidJwt("the JWT has no valid validity period: exp is required, and exp and nbf must be times")
         if expiry_s <= now_s:
             raise JwtExpired(f"the JWT expired {now_s - expiry_s:.0f} s ago, according to the cluster's clock")
-        if start_s > now_s + limits.JWT_CLOCK_SKEW_S_MAX:
+        if start_s > now_s + JWT_CLOCK_SKEW_S_MAX:
             raise InvalidJwt(f"the JWT becomes valid only in {start_s - now_s:.0f} s, according to the cluster's clock")
         if not (
             isinstance(subject, str) and subject.isprintable() and 0 < len(subject.encode()) <= limits.CLAIM_BYTES_MAX

@@ -18,6 +18,8 @@ from raftfs.common.disk import fsync
 from raftfs.common.disk.read_errors import BLOCK_BYTES, UnreadableData, block_start, is_unreadable, read_at
 from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PackLocation, PackReader, padded_record_size
 
+WIPE_STEP_BYTES_MAX: Final = 4 * 1024 * 1024  # bytes of a pack per step
+
 _OFFSET_BITS: Final = 32
 _SELECT_LOCATIONS: Final = (
     f"SELECT data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
@@ -44,8 +46,8 @@ class _LiveRanges:
         for packed in (*sorted(self._ranges), self.size << _OFFSET_BITS):
             start, stop = divmod(packed, 2**_OFFSET_BITS)
             end = min(start, self.size)
-            for first in range(at, end, limits.WIPE_STEP_BYTES_MAX):
-                yield first, min(first + limits.WIPE_STEP_BYTES_MAX, end)
+            for first in range(at, end, WIPE_STEP_BYTES_MAX):
+                yield first, min(first + WIPE_STEP_BYTES_MAX, end)
             at = max(at, stop)
 
 
@@ -94,10 +96,10 @@ def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
     except FileNotFoundError:
         return False
     try:
-        size, budget, has_written = os.fstat(file).st_size, limits.WIPE_STEP_BYTES_MAX, False
+        size, budget, has_written = os.fstat(file).st_size, WIPE_STEP_BYTES_MAX, False
         for start, stop in gaps:
             has_written |= _wipe_gap(path, file, start, min(stop, size))
-            budget -= max(stop - start, limits.WIPE_STEP_BYTES_MAX // limits.WIPE_STEP_PAGES_MAX)
+            budget -= max(stop - start, WIPE_STEP_BYTES_MAX // limits.WIPE_STEP_PAGES_MAX)
             if budget <= 0:
                 break
         if has_written:

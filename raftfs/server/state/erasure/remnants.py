@@ -8,13 +8,15 @@ for a whole batch of versions, in its own read transaction.
 import json
 import sqlite3
 from collections.abc import Sequence, Set
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.server.state.commands import UploadState, decode_result
 from raftfs.server.state.queries.protection import erasable_sql
 from raftfs.server.state.tables.pieces import content_size
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
+
+ERASURE_BATCH_VERSIONS_MAX: Final = 100_000  # one batch per ``collect_period_s``
 
 
 class QueuedVersion(NamedTuple):
@@ -41,7 +43,7 @@ def find_next_erasure_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
     rows = db.execute(
         "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q"
         f" WHERE {erasable_sql(db)} ORDER BY id LIMIT ?",
-        (limits.ERASURE_BATCH_VERSIONS_MAX,),
+        (ERASURE_BATCH_VERSIONS_MAX,),
     )
     return [QueuedVersion(*row) for row in rows]
 

@@ -3,7 +3,6 @@
 import sqlite3
 from typing import Final, Literal, TypeAlias
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.queries.protection import IS_IN_HISTORY_SQL
@@ -11,6 +10,9 @@ from raftfs.server.state.queries.row_paths import PathGuesser, had_path_througho
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.read_holds import find_held_version, snapshot_name_of
+
+HOLD_REPORT_ERASURES_MAX: Final = 1000  # the oldest pending erasures, whose readers the status names as such
+HOLD_REPORT_ROWS_MAX: Final = 200  # changes that one report locates; the others count as within any directory
 
 Delay: TypeAlias = Literal["erasure", "pruning"]
 
@@ -25,8 +27,8 @@ class HoldEffects:
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
         self._guesser = PathGuesser(db)
-        self._rows_left = limits.HOLD_REPORT_ROWS_MAX
-        queue = f"(SELECT * FROM erasure_queue ORDER BY id LIMIT {limits.HOLD_REPORT_ERASURES_MAX}) q"
+        self._rows_left = HOLD_REPORT_ROWS_MAX
+        queue = f"(SELECT * FROM erasure_queue ORDER BY id LIMIT {HOLD_REPORT_ERASURES_MAX}) q"
         self._erasable = set(db.execute(f"SELECT content, revision FROM {queue} WHERE NOT {IS_IN_HISTORY_SQL}"))
         self._passed_by_pruning = db.execute(
             f"SELECT path, inode, revision, q.until FROM {queue} JOIN forgotten USING (inode, revision)"

@@ -2,11 +2,10 @@
 empty. Removing such a directory needs no permission, just as creating it needed none."""
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting
 from raftfs.compatibility.formats import Since
@@ -29,6 +28,8 @@ from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.locked_versions import rows_of_revision
 from raftfs.server.state.version_tables.version_ids import load_versioning
 from raftfs.server.state.versioning.version_commands import VersionCommandHandler
+
+LIGHT_KEY_COMPONENTS_MAX: Final = 32  # deleting a deeper key is a heavy command, as it may remove all of its parents
 
 _NO_SUCH_KEY = (Code.NOT_FOUND, Code.NOT_A_DIRECTORY, Code.IS_A_DIRECTORY)
 
@@ -67,7 +68,7 @@ def is_light_deletion(command: c.DeleteKeys) -> bool:
 
 
 def is_heavy_deletion(key: KeyDeletion) -> bool:
-    return key.recursive or key.path.count("/") > limits.LIGHT_KEY_COMPONENTS_MAX
+    return key.recursive or key.path.count("/") > LIGHT_KEY_COMPONENTS_MAX
 
 
 def tree_removal(key: KeyDeletion) -> c.Remove:

@@ -27,6 +27,9 @@ from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.kept_versions import next_kept_path, oldest_kept_rows
 
+LIFECYCLE_WINDOW_ROWS: Final = 1000  # names that one query filters
+LIFECYCLE_QUERY_COST_ROWS: Final = 50  # how much a query counts towards LIFECYCLE_PAGE_ROWS_MAX
+
 _AFTER_ALL_NAMES: Final = "\U0010ffff" * limits.COMPONENT_BYTES_MAX
 _IN_RANGE: Final = "parent = :inode AND name >= :start AND name < :stop"
 _WINDOW_SQL: Final = " UNION ALL ".join(
@@ -119,7 +122,7 @@ def iter_steps(db: sqlite3.Connection, lifecycle: Lifecycle, selection: Selectio
     """Yield the steps of a pass after a position. Each path's history is a candidate at most once."""
     kept = _KeptWalk(db, lifecycle, selection)
     if not after.startswith("/"):
-        for step in CandidateWalk(db, lifecycle, selection, limits.LIFECYCLE_WINDOW_ROWS).steps(after):
+        for step in CandidateWalk(db, lifecycle, selection, LIFECYCLE_WINDOW_ROWS).steps(after):
             if step.has_history and selection.has_kept_versions and kept.is_candidate(step.key):
                 yield step._replace(has_history=False)  # the walk of the kept versions visits it later
             else:
@@ -145,7 +148,7 @@ class _KeptWalk:
             if path is None:
                 return
             after = path.removeprefix(f"{self._top}/")
-            yield Step(f"/{after}", 2 * limits.LIFECYCLE_QUERY_COST_ROWS, has_history=self.is_candidate(after))
+            yield Step(f"/{after}", 2 * LIFECYCLE_QUERY_COST_ROWS, has_history=self.is_candidate(after))
 
     def is_candidate(self, key: str) -> bool:
         rules = [rule for rule in self._rules if key.startswith(rule.prefix)]
@@ -250,7 +253,7 @@ class CandidateWalk:
                 ends.append(last_past)
             if past_count > 0 or span.until < INTEGER_MAX:
                 has_past = True
-            self._unreported_rows += limits.LIFECYCLE_QUERY_COST_ROWS + live_count + past_count
+            self._unreported_rows += LIFECYCLE_QUERY_COST_ROWS + live_count + past_count
         return _Window(min(ends, default=None), has_past)
 
     def _read_entries(self, directory: _Directory, start: str, stop: str, *, has_past: bool) -> list[_Entry]:

@@ -3,8 +3,8 @@ age, because every write would pay for it."""
 
 import sqlite3
 from dataclasses import dataclass, field
+from typing import Final
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import SourceFile
@@ -16,6 +16,9 @@ from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables.steady_time import load_steady_ms
+
+LIFECYCLE_PAGE_FILES_MAX: Final = 1000  # examined in one read transaction
+LIFECYCLE_PAGE_ROWS_MAX: Final = 10_000  # of their histories, and of the names that are skipped
 
 
 @dataclass
@@ -57,7 +60,7 @@ def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int)
     meta.clock_ms, meta.steady_ms = now_ms, load_steady_ms(db, now_ms, meta.rules)
     selection = Selection(db, lifecycle, meta)
     for step in iter_steps(db, lifecycle, selection, after):
-        if examined >= limits.LIFECYCLE_PAGE_FILES_MAX or scanned >= limits.LIFECYCLE_PAGE_ROWS_MAX:
+        if examined >= LIFECYCLE_PAGE_FILES_MAX or scanned >= LIFECYCLE_PAGE_ROWS_MAX:
             page.next = after
             break
         after, path = step.position, paths.join(lifecycle.path, step.key)

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import astuple
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned
@@ -46,6 +45,9 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.time_index import record_minute_start_revision
+
+EVENTS_PAGE_MAX: Final = 256  # events that are read at once for one watch
+EVENTS_PAGE_BYTES: Final = 64 * 1024  # the same in bytes, approximately
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
@@ -174,11 +176,11 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
     events: list[Event] = []
     size = 0
     query = "SELECT revision, since, time_ms, changes FROM event WHERE revision > ? ORDER BY revision LIMIT ?"
-    with closing(db.execute(query, (since, limits.EVENTS_PAGE_MAX))) as rows:
+    with closing(db.execute(query, (since, EVENTS_PAGE_MAX))) as rows:
         for revision, before, time_ms, changes in rows:
             events.append(Event(revision, before, time_ms, _decode(changes)))
             size += len(changes)
-            if size >= limits.EVENTS_PAGE_BYTES:
+            if size >= EVENTS_PAGE_BYTES:
                 break
     if events[0].since > since if events else current > since:
         raise Pruned(

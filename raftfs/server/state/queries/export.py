@@ -9,6 +9,7 @@ from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -28,6 +29,8 @@ from raftfs.server.state.tables.patches import find_patched, read_content
 from raftfs.server.state.tables.pieces import ContentPiece
 from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.version_ids import load_versioning, supports_version_ids
+
+EXPORT_HASHED_BYTES_MAX: Final = 64 * 1024 * 1024  # a page ends when this many bytes have to be hashed for it
 
 _PATCHED_CHUNKS_MAX = 256  # per patched file and page, because the bytes of the patches are read too
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
@@ -81,7 +84,7 @@ class PageBudget:
 
     @property
     def is_spent(self) -> bool:
-        return self.size >= limits.PAGE_BYTES_MAX or self.hashed >= limits.EXPORT_HASHED_BYTES_MAX
+        return self.size >= limits.PAGE_BYTES_MAX or self.hashed >= EXPORT_HASHED_BYTES_MAX
 
     def add_entry(self, path: str, other_bytes: int) -> None:
         self.size += _ENTRY_BYTES + len(path) + other_bytes
@@ -128,7 +131,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     def read_file(self, db: StateConnection, version: VersionRow, offset: int, budget: PageBudget) -> ExportedEntry:
         """Export a version of the file at ``path`` from byte ``offset`` on, as far as the ``budget`` allows."""
         chunks_max = max(1, (self.page_bytes - budget.size) // _CHUNK_REF_BYTES)
-        hashed_max = limits.EXPORT_HASHED_BYTES_MAX - budget.hashed
+        hashed_max = EXPORT_HASHED_BYTES_MAX - budget.hashed
         entry, hashed = self._export_entry(db, [], version, offset, chunks_max, hashed_max)
         budget.hashed += hashed
         content_bytes = len(entry.chunks) * _CHUNK_REF_BYTES + len(entry.data or b"") * 4 // 3
@@ -166,7 +169,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         while group := list(islice(found, min(_FILES_PER_QUERY, limit + 1 - len(entries)))):
             small = _read_small_contents(db, group)
             for names, version, offset in group:
-                if len(entries) >= limit or size >= self.page_bytes or hashed >= limits.EXPORT_HASHED_BYTES_MAX:
+                if len(entries) >= limit or size >= self.page_bytes or hashed >= EXPORT_HASHED_BYTES_MAX:
                     return ExportPage(entries, self._encode_cursor(last, 0), self.shown)
                 data = small.get(version.content)
                 if version.is_placeholder:
@@ -177,7 +180,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
                 else:
                     chunks_max = max(1, (self.page_bytes - size) // _CHUNK_REF_BYTES)
                     entry, cost = self._export_entry(
-                        db, names, version, offset, chunks_max, limits.EXPORT_HASHED_BYTES_MAX - hashed
+                        db, names, version, offset, chunks_max, EXPORT_HASHED_BYTES_MAX - hashed
                     )
                     hashed += cost
                 entries.append(entry)

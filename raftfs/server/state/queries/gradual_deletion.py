@@ -23,6 +23,9 @@ from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.revision_spans import last_revision_before_command, last_revision_of_command
 from raftfs.server.state.version_tables.locked_versions import origin_of
 
+GRADUAL_DELETION_PAUSE_S: Final = 60  # deletions in a tree that are further apart are not restored together
+GRADUAL_DELETION_ROWS_MAX: Final = 200_000  # examined to find where the deletion of a tree began
+
 
 class DeletedName(NamedTuple):
     """``version``: the entry's last one, or None if that was pruned."""
@@ -132,7 +135,7 @@ class _Search:
         self._found = GradualDeletion(top.until - 1)
         self._last_write = top.since  # of the entries found so far
         self._earliest_ms = top.ended_ms or 0
-        self._rows_left = limits.GRADUAL_DELETION_ROWS_MAX
+        self._rows_left = GRADUAL_DELETION_ROWS_MAX
 
     def run(self) -> GradualDeletion:
         found = self._found
@@ -157,7 +160,7 @@ class _Search:
         ended = change.binding
         if last_revision_before_command(self._db, ended.until) < self._last_write:
             return False
-        if self._earliest_ms - (ended.ended_ms or 0) > limits.GRADUAL_DELETION_PAUSE_S * 1000:
+        if self._earliest_ms - (ended.ended_ms or 0) > GRADUAL_DELETION_PAUSE_S * 1000:
             return False
         return change.is_key or _path_removed_at(self._db, ended.until) == change.path  # otherwise it was renamed
 

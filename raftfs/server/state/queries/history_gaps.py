@@ -5,6 +5,7 @@ leader reads them in a thread. What is hidden never becomes visible again, so th
 """
 
 import sqlite3
+from typing import Final
 
 from raftfs import limits
 from raftfs.common import paths
@@ -13,6 +14,8 @@ from raftfs.server.state.commands import Forget
 from raftfs.server.state.queries.path_history import PathHistory, is_file_or_delete_marker
 from raftfs.server.state.queries.version_lookup import are_all_versions_kept
 from raftfs.server.state.storage.schema import load_meta
+
+HISTORY_GAP_ROWS_MIN: Final = 16  # hidden entries in a row, from which a permanent deletion skips them
 
 
 def find_history_gaps(db: sqlite3.Connection, command: Forget) -> list[tuple[int, int]]:
@@ -30,12 +33,12 @@ def find_history_gaps(db: sqlite3.Connection, command: Forget) -> list[tuple[int
             upper = upper or lower
             points += 1
         elif is_file_or_delete_marker(one):
-            if points >= limits.HISTORY_GAP_ROWS_MIN:
+            if points >= HISTORY_GAP_ROWS_MIN:
                 gaps.append((upper, lower))
             upper = points = 0
             entries_left -= 1
             if one.revision not in requested and entries_left < 0:
                 break
-    if points >= limits.HISTORY_GAP_ROWS_MIN:
+    if points >= HISTORY_GAP_ROWS_MIN:
         gaps.append((upper, 0))
     return gaps[: limits.HISTORY_GAPS_MAX]

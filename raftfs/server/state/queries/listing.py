@@ -13,7 +13,7 @@ from base64 import b64decode, urlsafe_b64encode
 from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 from blake3 import blake3
@@ -29,6 +29,8 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
+
+PAGE_BUFFER_ENTRIES_MAX: Final = 4096  # entries that a recursive listing reads ahead, over all levels
 
 _READ_AHEAD_MIN = 16  # entries per query in a directory; doubles with each query, up to the maximum
 _READ_AHEAD_MAX = 512
@@ -284,7 +286,7 @@ class PathOrderWalk:
 
     def _drop_excess_read_ahead(self, level: _WalkFrame) -> None:
         """Before descending, drop this directory's read-ahead if too many entries are buffered. It is reread later."""
-        if self._buffered_entries > limits.PAGE_BUFFER_ENTRIES_MAX:
+        if self._buffered_entries > PAGE_BUFFER_ENTRIES_MAX:
             self._buffered_entries -= len(level.ahead)
             level.ahead.clear()
             level.at_end = False
@@ -414,7 +416,7 @@ class KeyWalk:
     @staticmethod
     def _drop_excess_read_ahead(stack: list[_S3KeyWalkFrame]) -> None:
         """Before descending in a very deep tree, drop the current directory's read-ahead. It is reread later."""
-        if len(stack) * _READ_AHEAD_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
+        if len(stack) * _READ_AHEAD_MAX > PAGE_BUFFER_ENTRIES_MAX:
             level = stack[-1]
             level.ahead.clear()
             level.at_end, level.fetch = False, _READ_AHEAD_MIN

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Collection, Iterable, Mapping
+from typing import Final
 
 from raftfs import limits
 from raftfs.server.state.reads.connection import ReadConnection
@@ -13,6 +14,8 @@ from raftfs.server.state.storage.packs import (
 )
 from raftfs.server.state.tables.patches import find_patched, read_content
 from raftfs.server.state.tables.pieces import InlineByteRun, find_compactable_inline_run, read_pieces
+
+SCRUB_CONTENTS: Final = 2000  # rows of small contents that are examined at once
 
 
 def read_chunk_digests(db: ReadConnection, content: int, start: int, stop: int) -> list[bytes]:
@@ -50,7 +53,7 @@ def verify_packed_contents(
     found: dict[int, int] = {}
     size = 0
     query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
-    (last,) = db.execute(query, (after, limits.SCRUB_CONTENTS)).fetchone() or (None,)
+    (last,) = db.execute(query, (after, SCRUB_CONTENTS)).fetchone() or (None,)
     rows = db.execute(
         "SELECT id, data FROM content WHERE id > :after AND id <= :last AND typeof(data) = 'integer'"
         f" AND (:packs IS NULL OR {PACK_NUMBER_SQL} IN (SELECT value FROM json_each(:packs))) ORDER BY id",

@@ -7,8 +7,8 @@ that it has examined and skipped, so that the caller can bound its work.
 import sqlite3
 from collections import deque
 from collections.abc import Iterator
+from typing import Final
 
-from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state import commands
 from raftfs.server.state.access.access_policies import iter_access_policies
@@ -40,6 +40,8 @@ from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.version_tables.history_policies import select_history_policies
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
+
+QUOTA_SEARCH_ENTRIES_MAX: Final = 10_000  # near the root; if quotas remain, an export walks the whole tree
 
 type Export[T] = Iterator[tuple[str, T | None]]
 
@@ -188,7 +190,7 @@ def _find_shallow_quotas(db: sqlite3.Connection) -> list[str] | None:
     found = [paths.ROOT] if ROOT_INODE in missing else []
     missing.discard(ROOT_INODE)
     pending = deque([("", ROOT_INODE)])
-    budget = limits.QUOTA_SEARCH_ENTRIES_MAX
+    budget = QUOTA_SEARCH_ENTRIES_MAX
     while missing and pending:
         directory, parent = pending.popleft()
         rows = db.execute("SELECT name, inode FROM dirent WHERE parent = ? LIMIT ?", (parent, budget)).fetchall()

@@ -6,9 +6,11 @@ deletes a range of rows and reinserts them, and is rolled back if that frees not
 
 from typing import Any, Final
 
-from raftfs import limits
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.repacking import ReclaimStepBudget
+
+DEFRAGMENT_PRUNED_PERCENTS: Final = 5  # rows that are pruned between two defragmentations, when space is short
+DEFRAGMENT_ROWS_MAX: Final = 2000  # in one step
 
 _PER_FILE_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
 """The tables with one row per file, each with its primary key, which consists of its first columns."""
@@ -25,7 +27,7 @@ class Defragmenter:
     def step(self, budget: ReclaimStepBudget) -> bool:
         """Defragment one batch of rows. Return False if there is nothing to do. Raises raw SQLite errors."""
         if self._table_index == len(_PER_FILE_TABLES):
-            if self._db.pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
+            if self._db.pruned_rows * 100 <= self._scanned_rows * DEFRAGMENT_PRUNED_PERCENTS:
                 return False
             self._table_index = self._scanned_rows = self._db.pruned_rows = 0
         table, key = _PER_FILE_TABLES[self._table_index]
@@ -57,7 +59,7 @@ class Defragmenter:
         for row in cursor:
             rows.append(row)
             size += sum(len(value) if isinstance(value, bytes | str) else 8 for value in row)
-            if size >= budget.size // 4 or len(rows) >= limits.DEFRAGMENT_ROWS_MAX:  # their pages may be a third full
+            if size >= budget.size // 4 or len(rows) >= DEFRAGMENT_ROWS_MAX:  # their pages may be a third full
                 break
         cursor.close()
         return rows

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import google_crc32c
 
@@ -35,12 +35,14 @@ from raftfs.server.state.storage.packs import (
 )
 from raftfs.server.state.storage.schema import StateMeta
 
+PACK_BYTES_MAX: Final = 64 * 1024 * 1024
+
 
 class PackSizeLimits(NamedTuple):
     """Contents smaller than ``content_bytes_min`` stay in their rows. A pack holds at most ``pack_bytes_max``."""
 
     content_bytes_min: int = limits.PACKED_BYTES_MIN
-    pack_bytes_max: int = limits.PACK_BYTES_MAX
+    pack_bytes_max: int = PACK_BYTES_MAX
 
 
 @dataclass(slots=True)

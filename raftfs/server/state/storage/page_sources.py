@@ -2,13 +2,15 @@
 
 import os
 from traceback import clear_frames
+from typing import Final
 
-from raftfs import limits
 from raftfs.common.disk.cached_reads import ByteRange, CachedReads, NotCached
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.resident_pages import ResidentPages
+
+RESIDENT_BYTES_MAX: Final = 16 * 1024 * 1024  # of the tables that a node keeps in memory
 
 
 class MemoryPageSource:
@@ -52,6 +54,6 @@ class RecordingPageSource:
 
     def read(self, fd: int, offset: int, page: int, checksum: int) -> bytes:
         data = os.pread(fd, PAGE_BYTES, offset)
-        if len(self.pages) < limits.RESIDENT_BYTES_MAX // PAGE_BYTES:
+        if len(self.pages) < RESIDENT_BYTES_MAX // PAGE_BYTES:
             self.pages[page] = data
         return data

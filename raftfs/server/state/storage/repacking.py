@@ -13,11 +13,18 @@ from contextlib import AbstractContextManager
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from raftfs import limits
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.pack_writer import PackWriter
 from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PACKED_LENGTH_MAX, PackLocation, padded_record_size
 from raftfs.server.state.storage.schema import StateMeta
+
+REPACK_LOW_DEAD_PERCENTS: Final = 20  # dead bytes at which a pack is repacked on a nearly full disk; normally 50
+REPACK_FULL_DEAD_PERCENTS: Final = 3  # the same on a full disk
+REPACK_URGENT_PACK_PARTS: Final = 1024  # in both cases, the dead bytes must be at least 1/N of the maximum pack size
+REPACK_SCANNED_ROWS_MAX: Final = 50_000  # contents that one step of repacking scans
+REPACK_FOUND_ROWS_MAX: Final = 10_000  # contents that one step records or looks up
+REPACK_PLANNED_ROWS_MAX: Final = 1_000_000  # contents that are moved after one scan; each takes 16 bytes of memory
+REPACK_CORRUPT_ROUNDS: Final = 60  # a pack with an unreadable content is skipped for this many rounds
 
 _IN_PACKS_SQL: Final = (
     f"SELECT id, data, {PACK_NUMBER_SQL} FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
@@ -36,8 +43,8 @@ class DiskPressure(Enum):
 
 
 _DEAD_PERCENTS_MIN: Final = {
-    DiskPressure.LOW: limits.REPACK_LOW_DEAD_PERCENTS,
-    DiskPressure.FULL: limits.REPACK_FULL_DEAD_PERCENTS,
+    DiskPressure.LOW: REPACK_LOW_DEAD_PERCENTS,
+    DiskPressure.FULL: REPACK_FULL_DEAD_PERCENTS,
 }
 
 
@@ -98,10 +105,7 @@ class Repacker:
 
     def _is_worth_repacking(self, size: int, live: int, pressure: DiskPressure) -> bool:
         dead = size - live
-        if (
-            pressure is not DiskPressure.NONE
-            and dead >= self._packs.sizes.pack_bytes_max // limits.REPACK_URGENT_PACK_PARTS
-        ):
+        if pressure is not DiskPressure.NONE and dead >= self._packs.sizes.pack_bytes_max // REPACK_URGENT_PACK_PARTS:
             return dead * 100 >= size * _DEAD_PERCENTS_MIN[pressure]
         return dead * 2 > size
 
@@ -116,7 +120,7 @@ class Repacker:
             return False
         self._corrupt_packs = {number: rounds - 1 for number, rounds in self._corrupt_packs.items() if rounds}
         newest, size_max = self._packs.newest_pack_number, self._packs.sizes.pack_bytes_max
-        newest_min = size_max // (4 if pressure is DiskPressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
+        newest_min = size_max // (4 if pressure is DiskPressure.NONE else REPACK_URGENT_PACK_PARTS)
         chosen = [
             number
             for number, size, live in self._packs_emptiest_first()
@@ -134,11 +138,11 @@ class Repacker:
     def _last_id_of_next_scan(self, after: int) -> int:
         """Return the content id at which the next scan step ends. It is found by counting rows, as ids have gaps."""
         query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
-        found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
+        found = self._db.execute(query, (after, REPACK_SCANNED_ROWS_MAX)).fetchone()
         return self._meta.last_content if found is None else int(found[0])
 
     def _scan_planned_pack_contents(self) -> None:
-        stop, limit = self._last_id_of_next_scan(self._scanned), limits.REPACK_FOUND_ROWS_MAX
+        stop, limit = self._last_id_of_next_scan(self._scanned), REPACK_FOUND_ROWS_MAX
         rows = self._db.execute(
             _IN_PACKS_SQL, (self._scanned, stop, json.dumps([*self._planned_packs]), limit)
         ).fetchall()
@@ -148,9 +152,7 @@ class Repacker:
             records.contents.append(content)
         self._scanned = rows[-1][0] if len(rows) == limit else stop
         count = sum(len(records.locations) for records in self._planned_packs.values())
-        while (
-            count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned_packs) > 1
-        ):  # defer the fullest to the next round
+        while count > REPACK_PLANNED_ROWS_MAX and len(self._planned_packs) > 1:  # defer the fullest to the next round
             count -= len(self._planned_packs.popitem()[1].locations)
 
     def _evacuate_emptiest_pack(self, budget: ReclaimStepBudget, pressure: DiskPressure) -> None:
@@ -180,7 +182,7 @@ class Repacker:
         if size >= self._packs.sizes.pack_bytes_max // 4 and not self._is_worth_repacking(size, live, pressure):
             return 0
         left, moved, rows = len(records.locations), 0, 0
-        for _ in range(min(left, limits.REPACK_FOUND_ROWS_MAX)):
+        for _ in range(min(left, REPACK_FOUND_ROWS_MAX)):
             content, location = records.contents[left - 1], records.locations[left - 1]
             if self._db.execute("SELECT 1 FROM content WHERE id = ? AND data = ?", (content, location)).fetchone():
                 if moved >= budget.size or rows >= budget.rows:
@@ -188,7 +190,7 @@ class Repacker:
                 try:
                     data = self._packs.read(content, location)
                 except CorruptData:  # the scrub reports it
-                    self._corrupt_packs[number] = limits.REPACK_CORRUPT_ROUNDS
+                    self._corrupt_packs[number] = REPACK_CORRUPT_ROUNDS
                     break
                 self._db.execute("UPDATE content SET data = ? WHERE id = ?", (self._packs.add(content, data), content))
                 self._packs.mark_record_dead(location)

@@ -23,13 +23,7 @@ from raftfs.common.disk.space import is_out_of_space
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, StorageFull
-from raftfs.limits import (
-    STATE_READER_CACHE_BYTES,
-    STATE_SPARE_BYTES,
-    STATE_STARTUP_PAGES,
-    STATE_WAL_BYTES,
-    STATE_WRITER_CACHE_BYTES,
-)
+from raftfs.limits import STATE_READER_CACHE_BYTES, STATE_STARTUP_PAGES, STATE_WAL_BYTES
 from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.active_format import active_format
@@ -57,6 +51,9 @@ from raftfs.server.state.storage.read_hooks import (
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
 
 log = logging.getLogger(__name__)
+
+STATE_WRITER_CACHE_BYTES: Final = 32 * 1024 * 1024
+STATE_SPARE_BYTES: Final = 16 * 1024 * 1024  # the database keeps this free space, or an eighth of its size
 
 ROOT_INODE: Final = 1
 INTEGER_MAX: Final = 2**63 - 1

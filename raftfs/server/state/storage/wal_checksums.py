@@ -16,7 +16,6 @@ from typing import Final, TypeAlias
 import google_crc32c
 import msgspec
 
-from raftfs import limits
 from raftfs.common.disk import fsync, portability
 from raftfs.common.disk.read_errors import read_at
 from raftfs.errors import CorruptData
@@ -34,6 +33,8 @@ from raftfs.server.state.storage.page_checksums import (
     sidecar_path,
 )
 from raftfs.server.state.storage.resident_pages import ResidentPages
+
+LOCAL_READ_FRAMES_MAX: Final = 8192  # checksums of WAL frames in the response to one barrier
 
 _FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}s")
 # https://www.sqlite.org/walformat.html: the number of frames that checkpoints have copied
@@ -124,7 +125,7 @@ class WalChecksums:
             if count != self._committed_frames:
                 return None
             first = min(known_frames, count) if known_salts == self._salts else 0
-            frames = self._frames[first : first + limits.LOCAL_READ_FRAMES_MAX]
+            frames = self._frames[first : first + LOCAL_READ_FRAMES_MAX]
             opened = self._opened
             return WalPosition(
                 opened.st_ino, opened.st_mtime_ns, self._salts, self.database_pages, count, first, frames

@@ -3,17 +3,18 @@
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
-from raftfs import limits
 from raftfs.errors import InvalidRequest, NotFound, Pruned
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Author
 from raftfs.server.state.queries.events import Change, Event
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.tables.authorship import is_delayed, iter_runs, load_authors
+
+CHANGES_SCAN_EVENTS_MAX: Final = 10_000  # events that one request searches for the changes of an author
 
 _decode_changes = msgspec.msgpack.Decoder(list[Change]).decode
 _decode_author = msgspec.msgpack.Decoder(Author | None).decode
@@ -118,7 +119,7 @@ def scan_events(db: sqlite3.Connection, selection: Selection, last: int) -> Iter
     rows = db.execute(
         "SELECT revision, since, time_ms FROM event WHERE revision > ? AND revision <= ?"
         " ORDER BY revision DESC LIMIT ?",
-        (selection.since, last, limits.CHANGES_SCAN_EVENTS_MAX),
+        (selection.since, last, CHANGES_SCAN_EVENTS_MAX),
     ).fetchall()
     authors = load_authors(db, (row[0] for row in rows))
     for revision, since, time_ms in rows:
@@ -141,7 +142,7 @@ def read_changes(
         if event.changes:
             events.append(event)
             limit -= len(event.changes)
-        if limit <= 0 or scanned >= limits.CHANGES_SCAN_EVENTS_MAX:
+        if limit <= 0 or scanned >= CHANGES_SCAN_EVENTS_MAX:
             break
     if not events and reached <= selection.since:
         require_known_author(db, selection)

@@ -33,6 +33,8 @@ from raftfs.server.state.version_tables.history_policies import list_history_pol
 from raftfs.server.state.version_tables.locked_versions import origin_of
 from raftfs.server.state.version_tables.pruned_histories import add_pruning_notice
 
+UNDO_STREAK_CHANGES_MAX: Final = 20_000  # retained changes of one path that an undo checks
+
 NOT_EMPTY: Final = "it contains entries that were not undone"
 _STAYS_PRIVATE: Final = "its ACL public-read is not restored, because an undo publishes nothing"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
@@ -176,7 +178,7 @@ class UndoDecider:
         return True
 
     def _follow_streak(self, path: str, first: PathState) -> _Streak:
-        states, lookups_max = [first], self.lookups + limits.UNDO_STREAK_CHANGES_MAX
+        states, lookups_max = [first], self.lookups + UNDO_STREAK_CHANGES_MAX
         while (last := states[-1]).until <= self._current:
             later = self.state(path, effective_read_revision(self._db, last.until))
             if self.lookups > lookups_max:

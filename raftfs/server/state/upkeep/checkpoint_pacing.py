@@ -16,6 +16,10 @@ from raftfs.server.state.storage.wal_checksums import WalChecksums
 from raftfs.server.state.upkeep.wal import WriteAheadLog
 from raftfs.server.state.upkeep.write_back import PendingRegions, WriteBack
 
+# Between two checkpoints while entries are small, as a client waits for each.
+STATE_WAL_CALM_BYTES: Final = 4 * 1024 * 1024
+STATE_ENTRY_CALM_BYTES: Final = 32 * 1024  # entries up to this size are small
+
 _REGIONS_MAX: Final = 2**20
 _GRADUAL_WINDOWS: Final = 2  # a checkpoint of this many windows is spread over time
 _BLOCKED_PAUSE_S: Final = 0.1
@@ -28,7 +32,7 @@ class CheckpointPacer:
         self._bytes_max = limits.STATE_WAL_BYTES
         self._window = LatencyWindow(
             limits.STATE_CHECKPOINT_S,
-            least=limits.STATE_WAL_CALM_BYTES,
+            least=STATE_WAL_CALM_BYTES,
             initial=limits.STATE_WAL_BYTES,
             most=limits.STATE_WAL_BYTES,
         )
@@ -51,7 +55,7 @@ class CheckpointPacer:
     def adapt_to_disk(self, clock: Callable[[], float]) -> None:
         """Size the WAL by the duration of its checkpoints, because the Raft log's fsync waits behind their writes."""
         self.clock = clock
-        self._window.size = limits.STATE_WAL_CALM_BYTES
+        self._window.size = STATE_WAL_CALM_BYTES
         self._region_window.size = limits.STATE_CHECKPOINT_REGIONS_MIN
 
     def limit_size(self, bytes_max: int) -> None:
@@ -60,7 +64,7 @@ class CheckpointPacer:
 
     @property
     def is_disk_nearly_full(self) -> bool:
-        return self._bytes_max < limits.STATE_WAL_CALM_BYTES
+        return self._bytes_max < STATE_WAL_CALM_BYTES
 
     @property
     def regions_per_checkpoint(self) -> int:
@@ -72,8 +76,8 @@ class CheckpointPacer:
         threshold is low for small entries (latency), and high while many writers fill the entries (throughput)."""
         if self._is_scattered():
             return True
-        is_calm = self.last_entry_bytes <= limits.STATE_ENTRY_CALM_BYTES
-        bytes_max = limits.STATE_WAL_CALM_BYTES if is_calm else self._window.size
+        is_calm = self.last_entry_bytes <= STATE_ENTRY_CALM_BYTES
+        bytes_max = STATE_WAL_CALM_BYTES if is_calm else self._window.size
         return self._wal.unsynced_bytes() >= min(bytes_max, self._bytes_max)
 
     def _is_scattered(self, windows: int = 1) -> bool:

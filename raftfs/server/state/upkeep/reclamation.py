@@ -3,6 +3,7 @@
 import sqlite3
 from enum import Enum, auto
 from pathlib import Path
+from typing import Final
 
 from raftfs import limits
 from raftfs.server.state.storage.defragmentation import Defragmenter
@@ -14,6 +15,9 @@ from raftfs.server.state.storage.repacking import DiskPressure, ReclaimStepBudge
 from raftfs.server.state.storage.schema import shrink_database_file, translate_error_or_abort
 from raftfs.server.state.upkeep.checkpoint_pacing import CheckpointPacer
 from raftfs.server.state.upkeep.wal import WriteAheadLog
+
+RECLAIM_STEP_BYTES: Final = 1024 * 1024  # copied in one step of repacking, during which no entry is applied
+RECLAIM_STEP_ROWS: Final = 500  # contents or database pages that are moved in one step
 
 
 class ReclaimProgress(Enum):
@@ -51,9 +55,7 @@ class SpaceReclaimer:
         """
         usable = max(free_bytes // limits.RECLAIM_FREE_PARTS, PAGE_BYTES)
         self._pacer.limit_size(usable)
-        budget = ReclaimStepBudget(
-            min(usable, limits.RECLAIM_STEP_BYTES), min(usable // PAGE_BYTES, limits.RECLAIM_STEP_ROWS)
-        )
+        budget = ReclaimStepBudget(min(usable, RECLAIM_STEP_BYTES), min(usable // PAGE_BYTES, RECLAIM_STEP_ROWS))
         is_urgent = pressure is not DiskPressure.NONE
         is_due = (
             (is_urgent and not self._wal.is_empty()) or self._pacer.is_too_large() or not self._packs.is_wal_droppable

@@ -28,6 +28,7 @@ from raftfs.server.state.reads.chunks import is_chunk_referenced
 from raftfs.server.state.reads.entries import open_version, read_object_lock, stat_path
 from raftfs.server.state.reads.history import list_key_history, list_path_history
 from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.rules import STEADY_ADVANCE_MS_MAX
 from raftfs.server.state.tables.patches import apply_patches, read_content
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 from raftfs.server.state.versioning.importing import leaves_tree_unchanged
@@ -101,7 +102,7 @@ class RetentionChecker:
         unreported_ms = (
             envelope.time_ms - self._clock_ms - (envelope.clock_step.length_ms if envelope.clock_step else 0)
         )
-        self._elapsed_ms += max(true_ms - self._true_ms, min(unreported_ms, limits.STEADY_ADVANCE_MS_MAX))
+        self._elapsed_ms += max(true_ms - self._true_ms, min(unreported_ms, STEADY_ADVANCE_MS_MAX))
         self._clock_ms, self._true_ms = max(self._clock_ms, envelope.time_ms), true_ms
 
     def _count_accepted(self, command: c.Command) -> None:

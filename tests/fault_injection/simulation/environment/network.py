@@ -18,10 +18,9 @@ from raftfs.common.backoff import Backoff
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import resolve_future
 from raftfs.errors import RaftfsError, Unavailable
-from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport.link_state import BulkTransferState
-from raftfs.server.consensus.transport.peer_port import PeerCallbacks
+from raftfs.server.consensus.transport.peer_port import PEER_FRAME_BYTES_MAX, PeerCallbacks
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.consensus.transport.rpc import RequestHandler
 from tests.fault_injection.checkers.invariants import Violation

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
+from raftfs.server.service.command_weights import PREFETCH_ITEMS_MIN
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state.commands import Command, CommitFile, DeleteKeys, KeyDeletion, Result, Transaction
@@ -20,11 +21,9 @@ class BulkClient(SimClient):
 
     async def send_random_command(self) -> None:
         if self._rng.random() < 0.6:
-            command, keys = self.build_transaction(self._rng.randint(limits.PREFETCH_ITEMS_MIN, 12))
+            command, keys = self.build_transaction(self._rng.randint(PREFETCH_ITEMS_MIN, 12))
         else:
-            command, keys = self.build_deletion(
-                self._rng.choice((limits.PREFETCH_ITEMS_MIN, limits.DELETED_COLD_KEYS_MAX))
-            )
+            command, keys = self.build_deletion(self._rng.choice((PREFETCH_ITEMS_MIN, limits.DELETED_COLD_KEYS_MAX)))
 
         async def work(service: Service) -> Result:
             return await service.proposer.write(command, WriteOptions(key=keys[0], timeout_s=self._random_timeout_s()))

@@ -12,9 +12,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import FOLDERS
+from raftfs.server.service.cluster.witness_role import WITNESS_BACKOFF_S_MAX
 from raftfs.server.service.service import Service
 from raftfs.server.state.commands import Placement, SetPlacement
 from tests.fault_injection.checkers.invariants import Violation
@@ -103,7 +103,7 @@ class PlacementOperator:
 
     async def await_data_node_as_leader(self, members: Collection[SimNode]) -> None:
         """Raise ``Violation`` if the witness keeps the leadership of a healthy cluster for longer than its backoff."""
-        deadline_s = self._loop.now_s + limits.WITNESS_BACKOFF_S_MAX + _SETTLE_TIMEOUT_S
+        deadline_s = self._loop.now_s + WITNESS_BACKOFF_S_MAX + _SETTLE_TIMEOUT_S
         while not any(
             one.consensus.is_leader and one.name != one.service.reader.placement().witness for one in members
         ):

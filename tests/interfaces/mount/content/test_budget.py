@@ -9,10 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.interfaces.mount.content.budget import Budget
 from raftfs.interfaces.mount.content.unsaved_files import list_unsaved
-from raftfs.interfaces.mount.content.unsaved_limits import CountedCopy, choose_evictions
+from raftfs.interfaces.mount.content.unsaved_limits import (
+    UNSAVED_COPIES_MAX,
+    UNSAVED_TOTAL_COPIES_MAX,
+    CountedCopy,
+    choose_evictions,
+)
 from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy, UnsavedCopyStore
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
 
@@ -65,7 +69,7 @@ def test_the_largest_user_of_the_total_loses_its_copies(tmp_path: Path) -> None:
     assert kept(tmp_path) == {"/modest": 2, "/greedy": 2}
 
 
-@pytest.mark.parametrize(("count", "owners"), [(limits.UNSAVED_COPIES_MAX, 1), (limits.UNSAVED_TOTAL_COPIES_MAX, 20)])
+@pytest.mark.parametrize(("count", "owners"), [(UNSAVED_COPIES_MAX, 1), (UNSAVED_TOTAL_COPIES_MAX, 20)])
 def test_the_number_of_copies_is_limited_and_the_oldest_is_deleted(count: int, owners: int) -> None:
     *older, new = (CountedCopy(f"{n:05}", str(n % owners), 1, is_reported=True) for n in range(count + 1))
     assert choose_evictions(older, new, Budget(unsaved_size=MIB)) == older[:1]

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import errors, limits
+from raftfs import errors
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.interfaces.mount.content.block_cache import BLOCK_BYTES, BlockCache
 from raftfs.interfaces.mount.content.block_span import BlockSpan
 from raftfs.interfaces.mount.content.readahead import FileVersionReader
@@ -63,7 +64,7 @@ async def connected(tmp_path: Path) -> AsyncIterator[tuple[InProcessCluster, Mou
     """A client with a multiplexed connection to the leader, and a version of a file that has since been replaced."""
     async with InProcessCluster(tmp_path) as cluster, MountClient(cluster.urls, deadline_s=2.0) as store:
         await store.write("/a file", b"old data" * 10_000, ack="all")
-        for _ in range(2 * limits.CLIENT_SHORTCUT_REQUESTS):
+        for _ in range(2 * CLIENT_SHORTCUT_REQUESTS):
             observed = await store.read_entry("/a file")
         await store.write("/a file", b"new data")
         assert await store.read_version(observed, 1, 3) == b"ld"

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
-from raftfs import limits
 from raftfs.client.api.chunk_lists import ChunkWithOffset
 from raftfs.errors import ConfigError
+from raftfs.interfaces.mount.disk_cache.cache import MOUNT_CACHE_READ_THREADS
 from raftfs.interfaces.mount.disk_cache.chunk_file import ChunkRange
 from raftfs.interfaces.mount.disk_cache.directory import CacheDirectory
 from tests.interfaces.mount.disk_cache.caches import PATIENT, running_cache
@@ -105,7 +105,7 @@ async def test_hung_disk_is_a_miss(tmp_path: Path) -> None:
     await _store(tmp_path)
     reading, writing = os.pipe()
     async with running_cache(tmp_path, PATIENT._replace(read_s=0.01)) as cache:
-        for _ in range(limits.MOUNT_CACHE_READ_THREADS):
+        for _ in range(MOUNT_CACHE_READ_THREADS):
             cache._readers.submit(os.read, reading, 1)
         try:
             assert await cache.read([WHOLE]) is None

@@ -13,6 +13,7 @@ from raftfs import Slice, errors, limits
 from raftfs.interfaces.mount.content.readahead import FileVersionReader
 from raftfs.interfaces.mount.disk_cache.cached_version import CachedVersion
 from raftfs.interfaces.mount.store_client import MountClient
+from raftfs.server.state.queries.export import EXPORT_HASHED_BYTES_MAX
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
 from tests.interfaces.mount.disk_cache.caches import PATIENT, running_cache
@@ -104,7 +105,7 @@ def test_mount_uses_the_cache_after_a_remount(place: SharedDirectory, tmp_path: 
 
 @pytest.mark.deep
 async def test_patched_file_with_several_pages_of_chunks(client: MountClient, tmp_path: Path) -> None:
-    data = bytearray(random.Random(2).randbytes(limits.EXPORT_HASHED_BYTES_MAX + 8 * MIB))
+    data = bytearray(random.Random(2).randbytes(EXPORT_HASHED_BYTES_MAX + 8 * MIB))
     await client.write("/file", bytes(data))
     for start in range(7, len(data), limits.CHUNK_BYTES):
         data[start : start + 5] = b"patch"

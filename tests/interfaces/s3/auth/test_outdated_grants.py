@@ -9,10 +9,10 @@ from botocore.exceptions import ClientError
 
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.gateway_client import KnownGrants
+from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from raftfs.limits import CLIENT_SHORTCUT_REQUESTS
 from raftfs.models import Grant, Whoami
 from tests.interfaces.s3.auth.all_operations import SECRET, call_all_operations
 from tests.interfaces.s3.conftest import Endpoint

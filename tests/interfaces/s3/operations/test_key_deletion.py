@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from raftfs import AsyncClient, Client, limits
+from raftfs import AsyncClient, Client
 from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
+from raftfs.server.service.files.key_deletion import DELETED_VERSIONED_KEYS_MAX
 from raftfs.server.state.commands import SwitchFormat
 from tests.copying.replication.clusters import ClusterFactory
 from tests.copying.replication.site_contents import read_histories
@@ -132,7 +133,7 @@ async def test_watches_standbys_backups_and_undo_see_a_bulk_delete(tmp_path: Pat
 
 def test_many_keys_of_a_versioned_bucket_get_one_marker_each(s3: Any, bucket: str) -> None:
     set_versioning(s3, bucket, "Enabled")
-    keys = [f"{number:04}" for number in range(limits.DELETED_VERSIONED_KEYS_MAX + 1)]
+    keys = [f"{number:04}" for number in range(DELETED_VERSIONED_KEYS_MAX + 1)]
     deleted = delete_all(s3, bucket, *keys)["Deleted"]
     markers = s3.list_object_versions(Bucket=bucket)["DeleteMarkers"]
     assert [one["Key"] for one in markers] == keys

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import urllib3
 
-from raftfs.limits import S3_IGNORED_NAMES_MAX
+from raftfs.interfaces.s3.protocol.ignored_names import S3_IGNORED_NAMES_MAX
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.gateway_pair import exchange, signed
 

@@ -5,9 +5,9 @@ import asyncio
 import aiohttp
 import pytest
 
-from raftfs import AsyncClient, errors, limits
+from raftfs import AsyncClient, errors
 from raftfs.diagnosis import find_problems
-from raftfs.server.service.read_holds import Claim, ReadHolds
+from raftfs.server.service.read_holds import READ_HOLDS_MAX, Claim, ReadHolds
 from raftfs.server.state.commands import ReadHold
 from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster
 
@@ -82,8 +82,8 @@ async def test_stalled_download_from_a_follower_is_named(cluster, root, route, p
 
 async def test_one_token_cannot_take_all_holds():
     holds = ReadHolds()
-    claims = [Claim(ReadHold(f"/{number}", 1), False, "greedy", "open") for number in range(limits.READ_HOLDS_MAX)]
-    assert sum(holds.renew(claim, 600) for claim in claims) == limits.READ_HOLDS_MAX // 2
+    claims = [Claim(ReadHold(f"/{number}", 1), False, "greedy", "open") for number in range(READ_HOLDS_MAX)]
+    assert sum(holds.renew(claim, 600) for claim in claims) == READ_HOLDS_MAX // 2
     assert holds.renew(claims[0], 600)
     assert holds.renew(claims[-1]._replace(token="other"), 600)
     holds.release(claims[0])

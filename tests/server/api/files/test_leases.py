@@ -7,7 +7,7 @@ import pytest
 
 from raftfs import limits
 from raftfs.server.service import Service
-from raftfs.server.service.files.lease_queues import LeaseQueues
+from raftfs.server.service.files.lease_queues import LEASE_HELD_WAITERS_MAX, LeaseQueues
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
@@ -183,9 +183,7 @@ async def test_silent_waiter_is_skipped(api: ApiDriver, service: Service) -> Non
 
 
 @pytest.mark.usefixtures("patient")
-@pytest.mark.parametrize(
-    ("leases", "held_max"), [(1, limits.LEASE_HELD_WAITERS_MAX), (10, limits.LEASE_HELD_REQUESTS_MAX)]
-)
+@pytest.mark.parametrize(("leases", "held_max"), [(1, LEASE_HELD_WAITERS_MAX), (10, limits.LEASE_HELD_REQUESTS_MAX)])
 async def test_requests_beyond_a_limit_are_not_held(api: ApiDriver, leases: int, held_max: int) -> None:
     for number in range(leases):
         await acquire_lease(api, str(number))

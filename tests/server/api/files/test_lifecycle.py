@@ -10,6 +10,7 @@ from raftfs import AsyncClient, LifecycleRule, errors, limits
 from raftfs.client.doctor import diagnose
 from raftfs.server.state import lifecycle_records
 from raftfs.server.state.commands import Envelope, SetLifecycle, encode
+from raftfs.server.state.lifecycle.scan import LIFECYCLE_PAGE_FILES_MAX
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
@@ -45,7 +46,7 @@ async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str)
 
 
 async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
-    count, rules = limits.LIFECYCLE_PAGE_FILES_MAX + 2, [LifecycleRule(id="all", expire_at_ms=0)]
+    count, rules = LIFECYCLE_PAGE_FILES_MAX + 2, [LifecycleRule(id="all", expire_at_ms=0)]
     async with AsyncClient(url) as client:
         for half in "ab":
             async with client.transaction() as transaction:

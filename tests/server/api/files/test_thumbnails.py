@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 from PIL import Image, features
 
-from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS, THUMBNAILS_WAITING_MAX
+from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.service.files import thumbnail_worker
+from raftfs.server.service.files.thumbnails import THUMBNAILS_WAITING_MAX
 from tests.server.api.calls import ApiDriver
 from tests.support.raw_http import RawResponse
 

@@ -13,6 +13,7 @@ from raftfs.copying.replication.target import read_status
 from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
+from raftfs.server.state.rules import EVENTS_MIN, UNDO_REPLICATION_LAG_MS_MAX
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.files.undo_site import Site, results, site, write_all
@@ -221,7 +222,7 @@ async def test_replicated_changes_are_skipped_if_they_arrived_late(site: Site) -
         Author(type="token", name="ann"),
         site.cluster.nodes["n1"].service.reader.clock_ms(),
     )
-    old = now - limits.UNDO_REPLICATION_LAG_MS_MAX - 1
+    old = now - UNDO_REPLICATION_LAG_MS_MAX - 1
     await replicate(admin, Transaction(), author, now)
     since = await write_all(admin, "/old-edit", "/new-edit", "/mode", "/late-rename")
     txn = Transaction()
@@ -321,7 +322,7 @@ async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> No
 
     jump = Transaction()  # to a revision at which the old events are no longer among the newest
     jump.mkdir("/later")
-    marker = Marker(source="a", paths=["/later"], revision=2 * limits.EVENTS_MIN, is_promoted=True)
+    marker = Marker(source="a", paths=["/later"], revision=2 * EVENTS_MIN, is_promoted=True)
     jump.marker = MarkerChange(if_match=0, marker=marker)
     await admin._commit(jump)
     for call in admin.history.changes, admin.history.undo:

@@ -7,6 +7,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftfs import AsyncClient, limits
+from raftfs.server.service.files.uploading.upload_window import UPLOADS_INITIAL_BYTES
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 LIMITS = (
@@ -35,7 +36,7 @@ async def test_only_the_limit_that_holds_up_a_put_reports_a_wait(
 ) -> None:
     memory = cluster.nodes["n1"].service.chunk_sender.memory
     if limit == "upload_window":
-        exhausted = memory.window.hold(limits.UPLOADS_INITIAL_BYTES)
+        exhausted = memory.window.hold(UPLOADS_INITIAL_BYTES)
     else:
         exhausted = memory.hold(limits.UPLOADS_BYTES_MAX)
     before = await scrape_waits(url)  # the totals belong to the process, so they include earlier tests

@@ -9,7 +9,12 @@ import pytest
 from raftfs import limits
 from raftfs.common.limit_waits import wait_totals_s
 from raftfs.errors import Overloaded
-from raftfs.server.consensus.core.proposals import ProposalQueue
+from raftfs.server.consensus.core.proposals import (
+    ENTRIES_IN_FLIGHT_MAX,
+    PROPOSALS_WAITING_BYTES_MAX,
+    PROPOSALS_WAITING_MAX,
+    ProposalQueue,
+)
 from tests.fault_injection.overrides import overridden
 
 
@@ -43,10 +48,10 @@ async def leader() -> AsyncIterator[StalledLeader]:
 @pytest.mark.parametrize(
     ("size", "accepted"),
     [
-        (1, limits.PROPOSALS_WAITING_MAX),
+        (1, PROPOSALS_WAITING_MAX),
         (
             limits.COMMAND_BYTES_MAX,
-            limits.ENTRIES_IN_FLIGHT_MAX + limits.PROPOSALS_WAITING_BYTES_MAX // limits.COMMAND_BYTES_MAX,
+            ENTRIES_IN_FLIGHT_MAX + PROPOSALS_WAITING_BYTES_MAX // limits.COMMAND_BYTES_MAX,
         ),
     ],
     ids=["count", "bytes"],
@@ -62,9 +67,9 @@ async def test_full_queue_rejects_writes(leader: StalledLeader, size: int, accep
 
 async def test_large_writes_stay_out_of_the_log_and_can_be_retried(leader: StalledLeader) -> None:
     command = bytes(limits.COMMAND_BYTES_MAX)
-    for _ in range(limits.ENTRIES_IN_FLIGHT_MAX + 10):
+    for _ in range(ENTRIES_IN_FLIGHT_MAX + 10):
         leader.propose(command)
-    assert await leader.stop() == ["unknown"] * limits.ENTRIES_IN_FLIGHT_MAX + ["not_applied"] * 10
+    assert await leader.stop() == ["unknown"] * ENTRIES_IN_FLIGHT_MAX + ["not_applied"] * 10
 
 
 async def test_small_writes_are_pipelined_only_up_to_a_limit(leader: StalledLeader) -> None:
@@ -82,7 +87,7 @@ async def test_writes_count_as_waiting_only_while_held_back(leader: StalledLeade
         return wait_totals_s()["entries_in_flight"] != before_s
 
     command = bytes(limits.COMMAND_BYTES_MAX)
-    for _ in range(limits.ENTRIES_IN_FLIGHT_MAX):
+    for _ in range(ENTRIES_IN_FLIGHT_MAX):
         leader.propose(command)
     assert not await is_anyone_waiting()
     leader.propose(command)

@@ -10,7 +10,7 @@ from pysyncobj import FAIL_REASON
 from raftfs import limits
 from raftfs.errors import NotLeader, Overloaded, Unavailable, UnknownOutcome
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.proposals import ProposalQueue
+from raftfs.server.consensus.core.proposals import PROPOSALS_WAITING_BYTES_MAX, ProposalQueue
 from raftfs.server.consensus.interfaces import MemberComponents
 from raftfs.server.consensus.log.entries import decode_batch
 from raftfs.server.service.command_weights import HEAVY, MODERATE
@@ -276,7 +276,7 @@ async def test_urgent_commands_overtake_a_full_queue_in_their_own_order() -> Non
 
     proposals = ProposalQueue(append)
     bulk = b"." * limits.COMMAND_BYTES_MAX
-    count = limits.PROPOSALS_WAITING_BYTES_MAX // len(bulk)
+    count = PROPOSALS_WAITING_BYTES_MAX // len(bulk)
     writes = [proposals.begin(bulk, lambda: None, timeout_s=30) for _ in range(count)]
     with pytest.raises(Overloaded):
         proposals.begin(b"x", lambda: None, timeout_s=30)

@@ -2,14 +2,9 @@
 
 from pysyncobj import FAIL_REASON
 
-from raftfs.limits import (
-    COMMAND_BYTES_MAX,
-    ENTRY_BYTES_MAX,
-    PEER_BYTES_IN_FLIGHT_MAX,
-    PEER_ENTRIES_IN_FLIGHT_MAX,
-    PEER_ENTRIES_PART_MAX,
-)
+from raftfs.limits import COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_IN_FLIGHT_MAX
 from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.core.raft import PEER_ENTRIES_PART_MAX
 from raftfs.server.consensus.log.journal import Journal, PySyncObjEntry
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 from tests.server.consensus.harness.plain_cluster import DiskJournal, Proposal, PySyncObjCluster, PySyncObjFactory

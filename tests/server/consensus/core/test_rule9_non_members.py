@@ -16,10 +16,9 @@ from cryptography.fernet import Fernet
 from pysyncobj import SyncObj, SyncObjConf, replicated
 from pysyncobj.encryptor import getEncryptor
 
-from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import NO_OP
-from raftfs.server.consensus.transport.peer_port import PeerCallbacks
+from raftfs.server.consensus.transport.peer_port import PEER_FRAME_BYTES_MAX, PeerCallbacks
 from raftfs.testing.ports import free_ports
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 from tests.server.consensus.harness.plain_cluster import PySyncObjFactory, type_byte

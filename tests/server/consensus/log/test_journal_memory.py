@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.limits import JOURNAL_TAIL_BYTES_MAX
+from raftfs.server.consensus.log.journal import JOURNAL_TAIL_BYTES_MAX
 
 MIB = 1024 * 1024
 ENTRIES = 1_000_000

@@ -4,9 +4,8 @@ import asyncio
 
 import msgspec
 
-from raftfs.limits import PEER_CONNECTIONS_MAX
 from raftfs.server.consensus.transport.compatibility import local_versions
-from raftfs.server.consensus.transport.peer_port import PeerHello, PeerWelcome
+from raftfs.server.consensus.transport.peer_port import PEER_CONNECTIONS_MAX, PeerHello, PeerWelcome
 from tests.support.ports import free_address, peer_transport
 
 

@@ -15,10 +15,16 @@ import trustme
 from raftfs import errors
 from raftfs.common.net.tls import Contexts, peer_credentials
 from raftfs.config import PeerTLS
-from raftfs.limits import PEER_FRAME_BYTES_MAX, PEER_REFUSALS_NOTED_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport.compatibility import local_versions
-from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello, PeerTransport, PeerWelcome
+from raftfs.server.consensus.transport.peer_port import (
+    PEER_FRAME_BYTES_MAX,
+    PEER_REFUSALS_NOTED_MAX,
+    PeerCallbacks,
+    PeerHello,
+    PeerTransport,
+    PeerWelcome,
+)
 from tests.server.consensus.harness.peers import retry_until_available
 from tests.support.polling import until
 from tests.support.ports import free_address, peer_transport

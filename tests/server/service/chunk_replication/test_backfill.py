@@ -13,7 +13,7 @@ import pytest
 from raftfs import limits
 from raftfs.server.chunks import FOLDERS, ChunkCorrupt, hash_chunk
 from raftfs.server.service.chunk_replication.backfill_cursor import CURSOR_FILE
-from raftfs.server.service.chunk_replication.missing_chunks import Backlog, SeqRange
+from raftfs.server.service.chunk_replication.missing_chunks import BACKFILL_RANGES_MAX, Backlog, SeqRange
 from raftfs.server.service.chunk_replication.relay.messages import StoreOrder, encode_order
 from raftfs.server.state.commands import ChunkRef, CommitFile, UploadBegin, UploadChunk
 from tests.server.service.chunk_replication.counting_store import CountingStore
@@ -194,7 +194,7 @@ def test_backlog_stays_bounded_and_forgets_nothing() -> None:
     backlog = Backlog()
     for seq in numbers:
         backlog.add(SeqRange(seq, seq, 1, 7))
-    assert (len(backlog.ranges), backlog.totals) == (limits.BACKFILL_RANGES_MAX, (500, 3500))
+    assert (len(backlog.ranges), backlog.totals) == (BACKFILL_RANGES_MAX, (500, 3500))
     assert all(map(backlog.covers, numbers))
 
 

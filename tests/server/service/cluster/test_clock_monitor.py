@@ -9,6 +9,8 @@ import pytest_asyncio
 from raftfs import limits
 from raftfs.errors import ObjectLocked
 from raftfs.server.service import Service
+from raftfs.server.service.cluster.clock_monitor import CLOCK_LOOKS, CLOCK_SURE_S
+from raftfs.server.service.service import CLOCK_LOOK_S
 from raftfs.server.state import Retention
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import (
@@ -46,11 +48,11 @@ async def alone(tmp_path: Path) -> AsyncIterator[FakeCluster]:
         yield cluster
 
 
-async def run_clock_rounds(cluster: FakeCluster, times: int = limits.CLOCK_LOOKS) -> Service:
+async def run_clock_rounds(cluster: FakeCluster, times: int = CLOCK_LOOKS) -> Service:
     """Advance the clock, and run the clock monitor and expiry, ``times`` times."""
     service = cluster.leader
     for _ in range(times):
-        cluster.clock.advance(limits.CLOCK_LOOK_S)
+        cluster.clock.advance(CLOCK_LOOK_S)
         await service.clock_monitor.run_round()
         await service.retention.prune_history()
         await service.retention.expire_uploads()
@@ -93,7 +95,7 @@ async def test_temporarily_slow_clock_does_not_set_the_state_time_back(alone: Fa
     await run_clock_rounds(alone, 1)
     await proposer.propose(LeaseAcquire("/job", "dead", 60_000))
     alone.clock.advance(61)
-    await run_clock_rounds(alone, 2 * limits.CLOCK_LOOKS)
+    await run_clock_rounds(alone, 2 * CLOCK_LOOKS)
     assert state_time_error_ms(alone) > 29 * DAY_MS
     assert (await proposer.propose(LeaseAcquire("/job", "next", 60_000))).lease is not None
     alone.clock.step_wall_clock(30 * DAY_MS)
@@ -104,7 +106,7 @@ async def test_temporarily_slow_clock_does_not_set_the_state_time_back(alone: Fa
 
     alone.clock.step_wall_clock(-30 * DAY_MS)  # this time the clock is not corrected
     await run_clock_rounds(alone)
-    alone.clock.advance(limits.CLOCK_SURE_S)
+    alone.clock.advance(CLOCK_SURE_S)
     await run_clock_rounds(alone)
     assert state_time_error_ms(alone) <= 0
 

@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.diagnosis import MemberProbe, find_problems
 from raftfs.server.service.cluster.placement_control import PlacementChange
-from raftfs.server.service.cluster.slow_leader import PeerLatency, estimate_write_s
+from raftfs.server.service.cluster.slow_leader import SLOW_LEADER_PAUSE_S, PeerLatency, estimate_write_s
 from tests.fault_injection.overrides import override
 from tests.support.three_services import FakeCluster, fake_cluster
 
@@ -57,7 +56,7 @@ async def test_leadership_moves_once_to_the_fastest_member_and_leaves_a_notice(d
     assert disks.leaders == ["n1", "n3"]
     [notice] = await disks.findings()
     assert "took 200 ms, compared with 2 ms on n3" in notice
-    disks.cluster.clock.advance(limits.SLOW_LEADER_PAUSE_S)
+    disks.cluster.clock.advance(SLOW_LEADER_PAUSE_S)
     await disks.run(1)
     assert await disks.findings() == []
 
@@ -107,7 +106,7 @@ async def test_leader_that_an_operator_chose_stays_until_its_disk_gets_much_slow
 
     await disks.run(1, *writes_ms(100))
     await disks.cluster.leader.members.transfer_leadership(chosen)
-    disks.cluster.clock.advance(2 * limits.SLOW_LEADER_PAUSE_S)
+    disks.cluster.clock.advance(2 * SLOW_LEADER_PAUSE_S)
     await disks.run(40, *writes_ms(200))
     assert disks.cluster.log.leader == chosen
     await disks.run(40, *writes_ms(400))

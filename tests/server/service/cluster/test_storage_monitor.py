@@ -10,17 +10,23 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.common.disk.write_tracking import WriteTracker
 from raftfs.diagnosis import MemberProbe, find_problems
-from raftfs.server.service.cluster.write_health import WriteHealth
+from raftfs.server.service.cluster.write_health import (
+    STORAGE_FAILED_ROUNDS,
+    STORAGE_IDLE_PROBE_ROUNDS,
+    STORAGE_RECOVERY_PROBES,
+    STORAGE_STALL_ROUNDS,
+    WriteHealth,
+)
 from tests.fault_injection.in_memory.fakes import FakeVolume
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 LARGE = random.Random(1).randbytes(100_000)
-ROUNDS_TO_NOTICE = limits.STORAGE_IDLE_PROBE_ROUNDS + limits.STORAGE_FAILED_ROUNDS
-ROUNDS_TO_RECOVER = limits.STORAGE_RECOVERY_PROBES + 1
+ROUNDS_TO_NOTICE = STORAGE_IDLE_PROBE_ROUNDS + STORAGE_FAILED_ROUNDS
+ROUNDS_TO_RECOVER = STORAGE_RECOVERY_PROBES + 1
 
 
 @pytest.fixture
@@ -70,7 +76,7 @@ async def test_leader_that_cannot_store_chunks_steps_aside_says_why_and_recovers
         with pytest.raises(errors.Unavailable, match="the leader n1 cannot store chunks: Not a directory") as rejected:
             await three.put("/large", LARGE)
         assert rejected.value.outcome == "not_applied"
-        await run_rounds(three, limits.STORAGE_FAILED_ROUNDS)
+        await run_rounds(three, STORAGE_FAILED_ROUNDS)
         assert three.log.leader == "n2"
         await three.put("/large", LARGE)
 
@@ -116,7 +122,7 @@ async def test_deleted_slot_directories_are_recreated(three: FakeCluster) -> Non
         slot.rmdir()
     with pytest.raises(errors.Unavailable):
         await three.put("/large", LARGE)
-    await run_rounds(three, limits.STORAGE_FAILED_ROUNDS)
+    await run_rounds(three, STORAGE_FAILED_ROUNDS)
     await three.put("/large", LARGE)
     assert three.log.leader == "n1"
 
@@ -126,7 +132,7 @@ async def test_small_files_are_stored_although_packs_cannot_be_written(three: Fa
     three.machines["n1"].wal.checkpoint()
     with replaced_by_file(packs):
         await three.put("/first", LARGE[:20_000])
-        await run_rounds(three, limits.STORAGE_FAILED_ROUNDS)
+        await run_rounds(three, STORAGE_FAILED_ROUNDS)
         assert disk_check(three, "n1") == (False, f"pack writes in {packs} fail: Not a directory")
         assert three.log.leader == "n2"
     await run_rounds(three, ROUNDS_TO_RECOVER)
@@ -177,7 +183,7 @@ async def test_disk_has_stalled_only_if_neither_writes_nor_probes_finish(finishe
         storage.is_running.set()
     try:
         with storage.writes:
-            for _ in range(limits.STORAGE_STALL_ROUNDS + 1):
+            for _ in range(STORAGE_STALL_ROUNDS + 1):
                 assert health.fault is None
                 health.run_round(is_disk_full=False, has_disk_progress=finishes == "log")
                 if finishes == "writes":

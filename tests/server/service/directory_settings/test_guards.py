@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import errors, limits
+from raftfs import errors
 from raftfs.common.buckets import BucketConfiguration
 from raftfs.server.service import WriteOptions
 from raftfs.server.state import commands as c
@@ -14,6 +14,7 @@ from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.files.quota_list import UnsearchedNames, search_quota_paths
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import read_kept_usage
+from raftfs.server.state.rules import KEEPING_ROWS_PER_COMMAND
 from raftfs.server.state.version_tables.history_policies import find_history_policy
 from tests.server.service.directory_settings.site import APP, NO_VERSIONS, QUOTA, UNLIMITED, Site, populated_site
 from tests.support.three_services import until
@@ -61,7 +62,7 @@ async def test_the_advice_lets_the_directories_be_swapped(site: Site, path: str,
 
 
 async def test_versions_that_a_job_has_not_reached_count(site: Site) -> None:
-    for batch in range(limits.KEEPING_ROWS_PER_COMMAND // 100 + 1):
+    for batch in range(KEEPING_ROWS_PER_COMMAND // 100 + 1):
         await site.run(None, *(c.CommitFile(f"/bucket/big/a/{batch}-{n}", 0, b"", parents=True) for n in range(100)))
     await site.run(None, site.write("/bucket/big/z/f"))
     await site.run(None, c.Remove("/bucket/big", recursive=True))

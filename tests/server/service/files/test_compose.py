@@ -16,6 +16,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
+from raftfs.server.service.files.uploading.uploads import UPLOADS_AT_ONCE_MAX
 from raftfs.server.state.commands import Append, CommitFile, MakeDirectory, SetSettings, Transaction
 from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.tables.patches import read_content
@@ -211,10 +212,10 @@ async def test_small_file_with_ack_all_is_rejected_while_a_member_is_down(three:
 async def test_small_file_is_rejected_while_all_upload_slots_are_taken(three: FakeCluster) -> None:
     await compose(three, b"the term's first barrier")
     slots = three.leader.uploads.slots
-    assert slots.try_acquire(limits.UPLOADS_AT_ONCE_MAX)
+    assert slots.try_acquire(UPLOADS_AT_ONCE_MAX)
     waited_s = waits_at("upload_slots").total_s()
     with pytest.raises(errors.Overloaded):
         await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(timeout_s=0.05))
     assert waits_at("upload_slots").total_s() > waited_s
-    slots.release(limits.UPLOADS_AT_ONCE_MAX)
+    slots.release(UPLOADS_AT_ONCE_MAX)
     assert three.leader.reader.run_query(stat_path, "/new") is None

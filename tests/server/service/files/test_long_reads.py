@@ -15,6 +15,7 @@ from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import CommitFile, ReadHold, SetSettings, SnapshotCreate
+from raftfs.server.state.queries.export import EXPORT_HASHED_BYTES_MAX
 from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.reads.history import list_path_history, read_deleted_entries
 from raftfs.server.state.reads.listings import list_entries
@@ -32,7 +33,7 @@ async def prune(three: FakeCluster) -> None:
 
 
 async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: FakeCluster) -> None:
-    chunks = limits.EXPORT_HASHED_BYTES_MAX // CHUNK + 3
+    chunks = EXPORT_HASHED_BYTES_MAX // CHUNK + 3
     data, parts = bytearray(chunks * CHUNK), list[Slice | bytes]()
     await three.put("/f", bytes(data))
     for number in range(chunks):  # identical chunks, with patches that are equal or differ in offset or content
@@ -48,7 +49,7 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Fa
     files = three.leader.files
     first, _ = await files.export("/f", LINEAR, limit=100, cursor=None, since=None)
     second, _ = await files.export("/f", LINEAR, limit=100, cursor=first.next, since=None)
-    assert sum(chunk.length for chunk in first.entries[0].chunks) == limits.EXPORT_HASHED_BYTES_MAX
+    assert sum(chunk.length for chunk in first.entries[0].chunks) == EXPORT_HASHED_BYTES_MAX
     assert second.next is None
     found = [chunk.digest for page in (first, second) for chunk in page.entries[0].chunks]
     assert found == [blake3(data[at : at + CHUNK]).digest() for at in range(0, len(data), CHUNK)]

@@ -11,6 +11,8 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.caller import Caller
+from raftfs.server.service.files.compose import COMPOSE_PATCHED_CHUNKS_MAX
+from raftfs.server.service.files.patch_compaction import FOLD_PATCHES_MAX
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import CommitFile, Copy, Grant, Patch, PatchFile, SourceFile, Transaction
 from raftfs.server.state.reads.entries import open_version, stat_path
@@ -149,7 +151,7 @@ async def test_patching_continues_during_compaction_and_waits_at_the_limit(
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.put")
     for _ in range(2):  # compaction starts after the first iteration
-        patches = [Patch(2 * number, os.urandom(1)) for number in range(limits.FOLD_PATCHES_MAX - 1)]
+        patches = [Patch(2 * number, os.urandom(1)) for number in range(FOLD_PATCHES_MAX - 1)]
         file = CommitFile(
             "/f", len(data), sources=[SourceFile("/f", three.leader.reader.run_query(stat_path, "/f").revision)]
         )
@@ -195,7 +197,7 @@ async def test_patched_file_can_be_a_compose_source(three: FakeCluster, data) ->
 
 @pytest.mark.deep
 async def test_source_with_many_patched_chunks_is_compacted_first(three: FakeCluster, data) -> None:
-    compose, count = three.leader.composer.compose, limits.COMPOSE_PATCHED_CHUNKS_MAX + 1
+    compose, count = three.leader.composer.compose, COMPOSE_PATCHED_CHUNKS_MAX + 1
     await compose(CommitFile("/long", 0), [Slice("/f", 0, CHUNK)] * count, WriteOptions())
     parts = [part for number in range(count) for part in (b"new", Slice("/long", number * CHUNK + 3, CHUNK - 3))]
     await compose(CommitFile("/long", 0), parts, WriteOptions())

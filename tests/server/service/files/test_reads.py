@@ -13,6 +13,7 @@ from raftfs import errors, limits
 from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.files.piece_reader import READ_RECENT_CHUNKS_MAX
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import CommitFile, MakeDirectory, Page, Remove
@@ -60,12 +61,12 @@ async def test_small_range_reads_load_a_chunk_once_and_the_cache_is_bounded(tmp_
         store = three.stores["n2"]
         assert isinstance(store, RecordingStore)
         assert store.read == [FIRST]
-        for number in range(limits.READ_RECENT_CHUNKS_MAX + 1):
+        for number in range(READ_RECENT_CHUNKS_MAX + 1):
             await three.put(f"/g{number}", os.urandom(limits.INLINE_FILE_BYTES_MAX + 1))
             await until(lambda: three.digests("n2") == three.digests("n1"))
             opened = await files.open(f"/g{number}", LINEAR)
             assert [piece async for piece in opened.read(0, 1)]
-        assert len(files._read_memory.chunk_cache) == limits.READ_RECENT_CHUNKS_MAX
+        assert len(files._read_memory.chunk_cache) == READ_RECENT_CHUNKS_MAX
         assert FIRST not in files._read_memory.chunk_cache
 
 

@@ -16,6 +16,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
+from raftfs.server.service.files.uploading.uploads import UPLOADS_AT_ONCE_MAX
 from raftfs.server.state.commands import CommitFile, SetSettings
 from tests.support.three_services import FakeCluster, pieces, until
 
@@ -33,7 +34,7 @@ async def stalling(data: bytes, resume: asyncio.Event) -> AsyncIterator[bytes]:
 
 async def test_stalled_uploads_hold_no_memory_and_produce_the_usual_chunks(three: FakeCluster) -> None:
     resume, memory = asyncio.Event(), three.leader.chunk_sender.memory
-    contents = [DATA, DATA, *[DATA[:500_000]] * limits.UPLOADS_AT_ONCE_MAX]
+    contents = [DATA, DATA, *[DATA[:500_000]] * UPLOADS_AT_ONCE_MAX]
     sizes = [None, *map(len, contents[1:])]
     uploads = [
         asyncio.create_task(three.put(f"/slow{number}", stalling(data, resume), size=size))

@@ -13,7 +13,8 @@ from raftfs.client.http.uploading.upload_relay import RelayedBody
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.chunk_receiver import receive_chunk
-from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory
+from raftfs.server.service.files.uploading.upload_memory import UPLOADS_PARKED_BYTES_MAX, ChunkReservation, UploadMemory
+from raftfs.server.service.files.uploading.upload_window import UPLOADS_INITIAL_BYTES
 from tests.support.idle_time import paced, run_in_idle_time
 from tests.support.three_services import fake_cluster
 
@@ -70,7 +71,7 @@ def test_ten_long_uploads_keep_their_rate_and_spill_nothing(tmp_path: Path, rate
 
 def test_steady_uploads_leave_the_window_and_half_of_the_memory_to_fast_ones(tmp_path: Path) -> None:
     data = bytes(CHUNK)
-    count = limits.UPLOADS_PARKED_BYTES_MAX // CHUNK + 2
+    count = UPLOADS_PARKED_BYTES_MAX // CHUNK + 2
     piece_bytes = MIB // 8
 
     async def scenario(memory: UploadMemory) -> None:
@@ -108,7 +109,7 @@ def test_parked_chunk_waits_for_the_window_and_may_be_cancelled(tmp_path: Path) 
     async def scenario(memory: UploadMemory) -> None:
         uploads = [asyncio.create_task(receive(memory, paced(bytes(CHUNK), 4e6, MIB))) for _ in range(2)]
         await asyncio.sleep(0.9)
-        async with memory.window.hold(limits.UPLOADS_INITIAL_BYTES):
+        async with memory.window.hold(UPLOADS_INITIAL_BYTES):
             await asyncio.sleep(10)
             assert memory.parked.used == 2 * CHUNK
             uploads[0].cancel()

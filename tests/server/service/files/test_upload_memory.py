@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftfs import errors, limits
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
-from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory
+from raftfs.server.service.files.uploading.upload_memory import UPLOADS_PARKED_BYTES_MAX, ChunkReservation, UploadMemory
 from tests.support.idle_time import run_in_idle_time
 from tests.support.three_services import FakeCluster, fake_cluster
 
@@ -73,6 +73,6 @@ def test_every_request_ends_and_returns_what_it_held(tmp_path: Path) -> None:
                 assert memory.used == memory.window.used == memory.parked.used == 0, f"seed {seed} leaks"
             # The schedules reach both bounds, and exceed neither.
             assert 0 <= limits.UPLOADS_BYTES_MAX - memory.peak_used < CHUNK
-            assert 0 <= limits.UPLOADS_PARKED_BYTES_MAX - memory.parked.peak_used < CHUNK
+            assert 0 <= UPLOADS_PARKED_BYTES_MAX - memory.parked.peak_used < CHUNK
 
     run_in_idle_time(main(), speed=math.inf)

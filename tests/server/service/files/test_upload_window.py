@@ -5,16 +5,14 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from raftfs.common.limit_waits import waits_at
-from raftfs.limits import (
-    CHUNK_BYTES,
-    UPLOAD_BYTES_IN_FLIGHT_MAX,
-    UPLOADS_BYTES_MAX,
+from raftfs.limits import CHUNK_BYTES, UPLOAD_BYTES_IN_FLIGHT_MAX, UPLOADS_BYTES_MAX
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
+from raftfs.server.service.files.uploading.upload_window import (
     UPLOADS_BYTES_MIN,
     UPLOADS_INITIAL_BYTES,
     UPLOADS_QUEUE_S,
 )
-from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
 from tests.support.idle_time import run_in_idle_time
 from tests.support.three_services import FakeCluster, block_puts, fake_cluster, unblock_puts, until
 

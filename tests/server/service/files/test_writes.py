@@ -14,7 +14,10 @@ from raftfs import errors, limits
 from raftfs.common.limit_waits import waits_at
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.chunk_replication.peers import PEER_BYTES_TRAILING_MAX
+from raftfs.server.service.chunk_replication.push import PEER_CHUNK_BYTES_IN_FLIGHT_MAX
 from raftfs.server.service.files.uploading.body import UploadBody
+from raftfs.server.service.files.uploading.upload_window import UPLOADS_INITIAL_BYTES
 from raftfs.server.service.proposals import REJECTION_ERRORS
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import (
@@ -287,10 +290,10 @@ async def test_chunks_are_resent_if_their_acknowledgements_are_too_old(three: Fa
 async def test_slow_peer_does_not_delay_the_quorum_and_its_backlog_is_bounded(three: FakeCluster) -> None:
     block_puts(three, "n3")
     waited_s = waits_at("peer_bytes").total_s()
-    body = os.urandom(limits.PEER_BYTES_TRAILING_MAX + 2 * limits.CHUNK_BYTES)
+    body = os.urandom(PEER_BYTES_TRAILING_MAX + 2 * limits.CHUNK_BYTES)
     await three.put("/f", body)
     assert await three.read("n2", "/f") == body
-    assert three.network.peak_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
+    assert three.network.peak_in_flight["n3"] <= PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
     assert waits_at("peer_bytes").total_s() > waited_s
     assert three.leader.replicas.counters.skipped > 0
     unblock_puts(three, "n3")
@@ -312,10 +315,10 @@ async def test_bytes_of_an_upload_in_flight_are_bounded(three: FakeCluster) -> N
             yield b"x" * (limits.CHUNK_BYTES // 16)
 
     upload = asyncio.create_task(three.put("/f", body(), size=None))
-    await until(lambda: three.leader.chunk_sender.memory.used == limits.UPLOADS_INITIAL_BYTES)
+    await until(lambda: three.leader.chunk_sender.memory.used == UPLOADS_INITIAL_BYTES)
     for _ in range(100):
         await asyncio.sleep(0)
-    assert taken <= limits.UPLOADS_INITIAL_BYTES + limits.CHUNK_BYTES
+    assert taken <= UPLOADS_INITIAL_BYTES + limits.CHUNK_BYTES
     unblock_puts(three, "n2", "n3")
     await upload
     assert taken == 20 * limits.CHUNK_BYTES

@@ -9,6 +9,7 @@ from raftfs.limits import HISTORY_READ_S
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state.commands import CommitFile, ReadHold, SetLifecycle, Transaction
+from raftfs.server.state.lifecycle.scan import LIFECYCLE_PAGE_FILES_MAX
 from raftfs.server.state.lifecycle.table import load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.reads.history import list_path_history
@@ -75,7 +76,7 @@ async def test_versions_are_deleted_even_if_the_reserve_is_too_low_to_expire_fil
 
 async def test_new_leader_takes_over_an_overdue_pass_of_several_pages(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path) as three:
-        count = limits.LIFECYCLE_PAGE_FILES_MAX + 100
+        count = LIFECYCLE_PAGE_FILES_MAX + 100
         files = [CommitFile(f"/logs/{n % 3}/{n % 2}-{n}", 0, data=b"", parents=True) for n in range(count)]
         for part in (files[:600], files[600:]):
             await three.leader.proposer.propose(Transaction([], list(part)))

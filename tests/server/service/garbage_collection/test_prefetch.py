@@ -12,6 +12,7 @@ from raftfs import limits
 from raftfs.common.buckets import BucketConfiguration
 from raftfs.common.limit_waits import waits_at
 from raftfs.errors import Overloaded, Unavailable
+from raftfs.server.service.command_weights import PREFETCH_ITEMS_MIN
 from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import commands as c
@@ -95,7 +96,7 @@ async def test_rehearsed_bytes_count_once(three: FakeCluster) -> None:
 
 
 def deletion_in(directory: str) -> c.DeleteKeys:
-    return c.DeleteKeys([c.KeyDeletion(f"{directory}/{number}") for number in range(limits.PREFETCH_ITEMS_MIN)])
+    return c.DeleteKeys([c.KeyDeletion(f"{directory}/{number}") for number in range(PREFETCH_ITEMS_MIN)])
 
 
 async def test_requests_that_gave_up_leave_a_bounded_number_of_commands_in_memory(three: FakeCluster) -> None:

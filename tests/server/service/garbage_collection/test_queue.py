@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.server.chunks import FOLDERS, ChunkStore, hash_chunk
 from raftfs.server.chunks.garbage_queue import GarbageQueue, QueueContents
 from raftfs.server.node import Node
+from raftfs.server.service.garbage_collection.collector import COMPARED_CHUNKS_PER_ROUND
 from raftfs.server.service.garbage_collection.saved_queue import QUEUE_FILE, load_queue, save_queue
 from raftfs.server.state.commands import Erase
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -64,7 +64,7 @@ async def test_round_reads_only_what_has_changed(tmp_path: Path) -> None:
 async def test_comparison_is_throttled_unless_an_erasure_waits_for_it(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, 1, store=ListingCounter) as single:
         store = single.stores["n1"]
-        add_referenced_chunks(single, per_slot=limits.COMPARED_CHUNKS_PER_ROUND // 100)
+        add_referenced_chunks(single, per_slot=COMPARED_CHUNKS_PER_ROUND // 100)
         await single.leader.collector.run_round()
         assert store.listings == 100
         await single.leader.proposer.propose(Erase(seal=True))

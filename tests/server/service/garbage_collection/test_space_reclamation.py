@@ -8,6 +8,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.cluster.disk_capacity import SPACE_POLL_DISK_PARTS
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine
@@ -76,7 +77,7 @@ async def test_burst_of_small_files_makes_the_leader_poll_free_space(tmp_path: P
         await poll_free_space(three)
         for name in ("n2", "n3"):
             three.volumes[name].free_bytes = 0  # since its last periodic measurement
-        for number in range(20 * 2**20 // limits.SPACE_POLL_DISK_PARTS // SIZE + 1):
+        for number in range(20 * 2**20 // SPACE_POLL_DISK_PARTS // SIZE + 1):
             await three.put(f"/{number}", bytes(SIZE))
         await until(lambda: three.leader.capacity.has_full_member)
         with pytest.raises(errors.StorageFull):

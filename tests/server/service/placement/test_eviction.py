@@ -9,6 +9,7 @@ import pytest
 from raftfs import limits
 from raftfs.errors import DigestMismatch
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.service.placement.eviction import TRIM_SAMPLE_CHUNKS
 from raftfs.server.state.commands import SetPlacement
 from tests.server.service.chunk_replication.counting_store import CountingStore
 from tests.server.service.placed_chunks import store_on
@@ -151,7 +152,7 @@ async def test_slot_whose_owner_lacks_many_chunks_is_only_sampled_until_they_arr
         assert isinstance(lacking, CountingStore)
         for _ in range(2):
             await five.leader.evictor.run_round()
-        assert (evicting.listings, lacking.lookups) == (1, len(surplus) + limits.TRIM_SAMPLE_CHUNKS)
+        assert (evicting.listings, lacking.lookups) == (1, len(surplus) + TRIM_SAMPLE_CHUNKS)
         await five.backfill("n4")
         await five.leader.evictor.run_round()
         assert not five.digests("n1")

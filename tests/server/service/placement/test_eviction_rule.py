@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from raftfs import limits
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import (
     CONDITIONS,
+    TRIM_ANSWERS_S_MAX,
     Condition,
     EvictionInputs,
     may_confirm_replicas,
@@ -19,7 +19,7 @@ from raftfs.server.state.commands import Placement
 
 MEMBERS = ("a", "b", "c", "d", "e")
 COPIES = 3
-DISK_FAILURE_GAP_S = limits.TRIM_ANSWERS_S_MAX
+DISK_FAILURE_GAP_S = TRIM_ANSWERS_S_MAX
 """The minimum time between two disk failures."""
 EVENT_WEIGHTS = {
     "place": 1,
@@ -189,7 +189,7 @@ def test_eviction_is_allowed_when_all_owners_confirm() -> None:
             CASE._replace(table_at_request=table(4, "ab"), agreed=frozenset("abd")),
         ),
         (eviction_rule.table_is_unchanged, CASE._replace(newest=table(5, "abc"))),
-        (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=100.0 + limits.TRIM_ANSWERS_S_MAX)),
+        (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=100.0 + TRIM_ANSWERS_S_MAX)),
         (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=99.0)),
     ],
 )

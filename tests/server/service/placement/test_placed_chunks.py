@@ -11,6 +11,7 @@ import pytest_asyncio
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.chunk_replication.peers import GROUP_S_MAX
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.lru import ChunkCache
 from raftfs.server.state.commands import Append, CommitFile, Copy, SetPlacement
@@ -80,7 +81,7 @@ async def test_fsync_group_does_not_wait_for_chunks_sent_to_other_members(five: 
     put = asyncio.create_task(five.put("/f", body(), size=count * limits.CHUNK_BYTES + 7))
     await until(lambda: len(referenced_digests(five)) == count)
     assert sum(five.network.requests[name, "chunk.end"] for name in five.names) > 0
-    assert asyncio.get_running_loop().time() - started_s < 100 * limits.GROUP_S_MAX
+    assert asyncio.get_running_loop().time() - started_s < 100 * GROUP_S_MAX
     more.set()
     await put
 

@@ -13,7 +13,13 @@ from raftfs.models import WitnessReport
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.consensus import Configuration
 from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
+from raftfs.server.service.cluster.disk_capacity import SPACE_SILENCES_MAX
 from raftfs.server.service.cluster.placement_control import PlacementChange
+from raftfs.server.service.cluster.witness_role import (
+    WITNESS_BACKOFF_RESET_S,
+    WITNESS_FIT_ROUNDS,
+    WITNESS_RATE_WINDOW_S,
+)
 from raftfs.server.service.placement.witness import stands_in_for
 from raftfs.server.state.commands import CommitFile, Placement, Remove
 from raftfs.server.state.reads.listings import list_entries
@@ -53,7 +59,7 @@ def set_witness_room(cluster: FakeCluster, size: int) -> None:
 
 async def poll(cluster: FakeCluster) -> None:
     """Let the leader poll often enough to count a silent member as unreachable."""
-    for _ in range(limits.SPACE_SILENCES_MAX):
+    for _ in range(SPACE_SILENCES_MAX):
         await cluster.leader.capacity.run_round()
 
 
@@ -297,12 +303,12 @@ async def test_estimate_divides_the_free_space_by_the_write_rate_of_the_last_hou
     found = await report(three)
     assert (found.write_bytes_per_s, found.outage_s) == (1000, 500 * MIB // 1000)
     assert found.describe().endswith("an estimated 7 days at the recent write rate of 1000 B/s")
-    three.clock.advance(limits.WITNESS_RATE_WINDOW_S)
+    three.clock.advance(WITNESS_RATE_WINDOW_S)
     await measure()
     assert "no time estimate" in (await report(three)).describe()
 
 
-async def leader_after_rounds(cluster: FakeCluster, rounds: int = limits.WITNESS_FIT_ROUNDS) -> str | None:
+async def leader_after_rounds(cluster: FakeCluster, rounds: int = WITNESS_FIT_ROUNDS) -> str | None:
     for _ in range(rounds):
         await cluster.services["n3"].witness.run_round()
     return cluster.log.leader
@@ -317,7 +323,7 @@ async def test_witness_leads_until_a_data_node_is_fit(three: FakeCluster) -> Non
     three.spaces["n2"].note_write_out_of_space(Path())
     assert await leader_after_rounds(three) == "n3"
     three.network.down.clear()
-    assert await leader_after_rounds(three, limits.WITNESS_FIT_ROUNDS - 1) == "n3"
+    assert await leader_after_rounds(three, WITNESS_FIT_ROUNDS - 1) == "n3"
     assert await leader_after_rounds(three, 1) == "n1"
 
 
@@ -331,7 +337,7 @@ async def test_witness_backs_off_while_the_leadership_keeps_returning(three: Fak
         return seconds
 
     assert [await seconds_until_transfer() for _ in range(4)] == [0, 5, 10, 20]
-    three.clock.advance(40 + limits.WITNESS_BACKOFF_RESET_S)
+    three.clock.advance(40 + WITNESS_BACKOFF_RESET_S)
     assert [await seconds_until_transfer() for _ in range(2)] == [0, 5]
 
 

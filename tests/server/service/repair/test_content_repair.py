@@ -14,6 +14,7 @@ from raftfs.errors import ChunkUnavailable, CorruptData, InvalidRequest
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
+from raftfs.server.service.repair.content_repair import REPAIR_RETRY_S
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Append, CommitFile, Copy, Envelope, Transaction, encode
 from raftfs.server.state.reads.contents import verify_packed_contents
@@ -99,7 +100,7 @@ async def test_repair_is_retried_when_the_member_with_an_intact_replica_returns(
             await three.read("n1", "/1")
         await repair.run_round()
         assert (repair.unrepaired_count, repair.lost_count) == (1, 0)
-    three.clock.advance(limits.REPAIR_RETRY_S)
+    three.clock.advance(REPAIR_RETRY_S)
     await repair.run_round()
     assert (repair.unrepaired_count, count_corrupt_on_disk(three, "n1")) == (0, 0)
 
@@ -223,7 +224,7 @@ async def test_corruption_beyond_the_tracking_limit_is_repaired_when_peers_retur
         await repair.scan()
         await repair.run_round()
     assert repair.unrepaired_count == limits.UNREPAIRED_CONTENTS_MAX
-    three.clock.advance(limits.REPAIR_RETRY_S)
+    three.clock.advance(REPAIR_RETRY_S)
     await repair.run_round()
     assert (repair.unrepaired_count, repair.repaired_count, count_corrupt_on_disk(three, "n2")) == (
         0,

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.models import Damage
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.chunks.store import QUARANTINED_CHUNKS_MAX
 from tests.server.service.repair.corrupt_packs import scrub_all
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
@@ -62,7 +62,7 @@ async def test_corrupt_file_does_not_displace_a_usable_one_in_quarantine(tmp_pat
         if finder == "scrub":
             await scrub_all(cluster)
         else:
-            for _ in range(limits.QUARANTINED_CHUNKS_MAX):
+            for _ in range(QUARANTINED_CHUNKS_MAX):
                 newer = aside.with_name(os.urandom(32).hex())
                 newer.touch()
                 while newer.stat().st_ctime <= aside.stat().st_ctime:

@@ -16,6 +16,7 @@ import pytest
 from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.errors import NotFound, Unavailable
+from raftfs.server.service.repair.log_retention import SNAPSHOT_LOG_BYTES_MIN, SNAPSHOT_LOG_S_MAX
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.repair.state_snapshot_protocol import PieceRequest, StateSnapshotInfo
 from raftfs.server.state import Reader, StateMachine
@@ -229,7 +230,7 @@ async def test_voters_retain_their_logs_until_the_recipient_has_caught_up(tmp_pa
         await three.put("/f", b"1")
         index = len(three.log.entries)
         await catch_up(three)
-        three.clock.advance(limits.SNAPSHOT_LOG_S_MAX - 1)
+        three.clock.advance(SNAPSHOT_LOG_S_MAX - 1)
         await run_source_rounds(three)
         assert retained_indexes(three) == [index, index]
         assert not (tmp_path / "n1" / "snapshot-out").exists()
@@ -250,7 +251,7 @@ async def test_log_is_not_retained_for_ever(three: FakeCluster, caplog: pytest.L
     three.log.slow.add("n2")
     await three.put("/f", b"1")
     await catch_up(three)
-    three.clock.advance(limits.SNAPSHOT_LOG_S_MAX + 1)
+    three.clock.advance(SNAPSHOT_LOG_S_MAX + 1)
     await run_source_rounds(three)
     assert retained_indexes(three) == [None, None]
     assert "no longer retaining the Raft log for n2" in caplog.text
@@ -261,10 +262,10 @@ async def test_log_and_snapshot_are_released_before_they_fill_the_disk(three: Fa
     await three.put("/f", b"1")
     index = len(three.log.entries)
     await catch_up(three)
-    for number in range(2 * limits.SNAPSHOT_LOG_BYTES_MIN // 30_000):
+    for number in range(2 * SNAPSHOT_LOG_BYTES_MIN // 30_000):
         await three.put(f"/meanwhile-{number}", bytes(30_000))
     space = three.spaces["n1"]
-    three.volumes["n1"].free_bytes = space.reserve_bytes + limits.SNAPSHOT_LOG_BYTES_MIN
+    three.volumes["n1"].free_bytes = space.reserve_bytes + SNAPSHOT_LOG_BYTES_MIN
     space.refresh()
     await run_source_rounds(three)
     assert retained_indexes(three) == [None, index]

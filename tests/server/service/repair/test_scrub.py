@@ -13,6 +13,7 @@ from raftfs import limits
 from raftfs.errors import CorruptData
 from raftfs.models import Damage
 from raftfs.server.chunks import ChunkStore
+from raftfs.server.service.repair.chunk_scrub import SCRUB_NAMES
 from raftfs.server.service.repair.scrub import Scrub
 from tests.support.three_services import FakeCluster, RecordingStore, fake_cluster, until
 
@@ -131,7 +132,7 @@ async def test_scrub_hands_unreferenced_files_to_the_garbage_collector(three: Fa
     await _put_and_replicate(three)
     await three.collect_garbage()
     referenced = three.digests("n2")
-    strays = [b"\x07" + number.to_bytes(31) for number in range(limits.SCRUB_NAMES + 1)]
+    strays = [b"\x07" + number.to_bytes(31) for number in range(SCRUB_NAMES + 1)]
     for digest in strays:
         three.chunk_file("n2", digest).write_bytes(b"stray")
     await _run_scrub_pass(three.services["n2"].scrub)

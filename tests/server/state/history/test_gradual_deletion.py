@@ -2,13 +2,12 @@
 
 import pytest
 
-from raftfs import limits
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename
-from raftfs.server.state.queries.gradual_deletion import find_gradual_deletion
+from raftfs.server.state.queries.gradual_deletion import GRADUAL_DELETION_PAUSE_S, find_gradual_deletion
 from tests.server.state.driver import Driver
 
-SHORT_S = limits.GRADUAL_DELETION_PAUSE_S - 1
-LONG_S = limits.GRADUAL_DELETION_PAUSE_S + 1
+SHORT_S = GRADUAL_DELETION_PAUSE_S - 1
+LONG_S = GRADUAL_DELETION_PAUSE_S + 1
 
 
 @pytest.fixture(autouse=True)

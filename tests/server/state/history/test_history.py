@@ -31,6 +31,7 @@ from raftfs.server.state.reads.chunks import chunks_by_digest, is_chunk_referenc
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import list_path_history, read_deleted_entries, read_recent_deletions
 from raftfs.server.state.reads.housekeeping import needs_pruning, read_cluster_settings
+from raftfs.server.state.storage.schema import STATE_SPARE_BYTES
 from tests.fault_injection.simulation.checks.tables import check_tables
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.history.pruning import DAY_MS, prune_all
@@ -388,7 +389,7 @@ def disk_bytes(database: Path) -> int:
 
 def test_pruning_returns_space_to_the_disk(driver: Driver) -> None:
     size = limits.INLINE_BYTES_MAX
-    count = 3 * limits.STATE_SPARE_BYTES // size
+    count = 3 * STATE_SPARE_BYTES // size
     for number in range(count):
         driver.put(f"/d/{number}", bytes(size), parents=True)
     driver.do(Remove("/d", recursive=True))
@@ -396,7 +397,7 @@ def test_pruning_returns_space_to_the_disk(driver: Driver) -> None:
     assert disk_bytes(driver.path) > count * size
     prune_all(driver, 31 * DAY_MS)
     driver.reclaim()
-    assert disk_bytes(driver.path) < 1.1 * limits.STATE_SPARE_BYTES
+    assert disk_bytes(driver.path) < 1.1 * STATE_SPARE_BYTES
     driver.reopen()  # compares each page with its checksum
     assert driver.list_paths("/") == []
 

@@ -9,7 +9,7 @@ from raftfs.common.buckets import BucketConfiguration
 from raftfs.errors import Pruned
 from raftfs.server.state import commands as c
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
-from raftfs.server.state.history.hold_effects import HoldEffects
+from raftfs.server.state.history.hold_effects import HOLD_REPORT_ROWS_MAX, HoldEffects
 from raftfs.server.state.queries.protection import RESPECTED, Deletion, Protection
 from raftfs.server.state.reads.exports import export_subtree
 from raftfs.server.state.reads.history import list_path_history
@@ -173,7 +173,7 @@ def test_reader_of_a_directory_is_reported_if_a_parent_is_gone(scene, change):
 
 def test_reader_of_a_directory_is_reported_behind_many_changes_elsewhere(scene):
     hold = scene.hold("/web")
-    for _ in range(limits.HOLD_REPORT_ROWS_MAX + 1):
+    for _ in range(HOLD_REPORT_ROWS_MAX + 1):
         scene.end()
     must(scene.driver, write("/web/page", b"new"))
     assert scene.delay_by(hold) == "pruning"

@@ -22,7 +22,7 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Undelete,
 )
-from raftfs.server.state.queries.events import MovedOutOfWatchedTree
+from raftfs.server.state.queries.events import EVENTS_PAGE_MAX, MovedOutOfWatchedTree
 from raftfs.server.state.reads.history import list_events
 from raftfs.server.state.reads.position import read_revision_at_time
 from tests.server.state.driver import Driver, open_test_machine
@@ -68,7 +68,7 @@ def test_command_with_several_revisions_is_one_event(driver: Driver) -> None:
 
 
 def test_event_pages_are_contiguous_and_limited_in_size(driver: Driver) -> None:
-    number = limits.EVENTS_PAGE_MAX + 10
+    number = EVENTS_PAGE_MAX + 10
     for count in range(number):
         driver.put("/f", b"%d" % count)
     first = driver.reader.run_query(list_events, 0)

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftfs.errors import Pruned
-from raftfs.limits import IDEMPOTENCY_KEY_AGE_MS_MAX
 from raftfs.server.state import StateMachine
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import (
@@ -63,6 +62,7 @@ from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.reads.history import list_key_history, list_path_history
 from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.rules import IDEMPOTENCY_KEY_AGE_MS_MAX
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.tables.patches import find_unpatched_chunks
 from tests.fault_injection.simulation.checks.authorship import AuthorshipChecker

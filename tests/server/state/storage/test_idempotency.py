@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from raftfs import limits
 from raftfs.server.state.commands import (
     Append,
     Code,
@@ -19,10 +18,16 @@ from raftfs.server.state.commands import (
     omit_unused_fields,
 )
 from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.rules import (
+    IDEMPOTENCY_KEY_AGE_MS_MAX,
+    IDEMPOTENCY_KEYS_MAX,
+    IDEMPOTENCY_KEYS_MIN,
+    OUTCOMES_PRUNED_MAX,
+)
 from raftfs.server.state.tables.idempotency import load_stored_result
 from tests.server.state.driver import Driver, chunk
 
-DAY_MS = limits.IDEMPOTENCY_KEY_AGE_MS_MAX
+DAY_MS = IDEMPOTENCY_KEY_AGE_MS_MAX
 
 
 def test_retry_gets_the_original_result(driver: Driver) -> None:
@@ -118,7 +123,7 @@ def test_retry_after_a_clock_step_is_not_applied_twice(driver: Driver) -> None:
 
 def _simulate_many_keys(driver: Driver) -> None:
     """Advance the counter as if enough keys had been stored that all earlier results can expire."""
-    driver.machine._meta.last_outcome += limits.IDEMPOTENCY_KEYS_MIN
+    driver.machine._meta.last_outcome += IDEMPOTENCY_KEYS_MIN
 
 
 def test_stored_results_are_pruned_by_age(driver: Driver) -> None:
@@ -137,7 +142,7 @@ def test_stored_results_are_pruned_by_count(driver: Driver) -> None:
     """The newest IDEMPOTENCY_KEYS_MAX are retained. The test advances the counter instead of storing a million."""
     first = driver.do(MakeDirectory("/a"), key="first")
     driver.do(MakeDirectory("/b"), key="second")
-    driver.machine._meta.last_outcome = limits.IDEMPOTENCY_KEYS_MAX
+    driver.machine._meta.last_outcome = IDEMPOTENCY_KEYS_MAX
     driver.do(MakeDirectory("/c"), key="third")
     assert driver.reader.run_query(load_stored_result, "first") is None
     assert driver.reader.run_query(load_stored_result, "second") is not None
@@ -145,12 +150,12 @@ def test_stored_results_are_pruned_by_count(driver: Driver) -> None:
 
 
 def test_pruning_by_age_is_bounded_per_entry(driver: Driver) -> None:
-    count = limits.OUTCOMES_PRUNED_MAX + 10
+    count = OUTCOMES_PRUNED_MAX + 10
     driver.apply_entry(*(encode(Envelope(Remove("/none"), 1, f"k{n}", b"")) for n in range(count)))
     _simulate_many_keys(driver)
     driver.do(MakeDirectory("/a"), at_ms=2 + DAY_MS)
-    assert driver.reader.run_query(load_stored_result, f"k{limits.OUTCOMES_PRUNED_MAX - 1}") is None
-    assert driver.reader.run_query(load_stored_result, f"k{limits.OUTCOMES_PRUNED_MAX}") is not None
+    assert driver.reader.run_query(load_stored_result, f"k{OUTCOMES_PRUNED_MAX - 1}") is None
+    assert driver.reader.run_query(load_stored_result, f"k{OUTCOMES_PRUNED_MAX}") is not None
     driver.do(MakeDirectory("/b"), at_ms=2 + DAY_MS)
     assert driver.reader.run_query(load_stored_result, f"k{count - 1}") is None
 

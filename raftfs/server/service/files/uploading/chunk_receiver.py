@@ -3,13 +3,15 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import closing
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import errors, limits
 from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.spool import Spool
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
+
+UNSPILLED_CHUNK_BYTES: Final = 256 * 1024  # without a spill file, a slow upload is stored in chunks of this size
 
 
 class ReceivedChunk(NamedTuple):
@@ -34,7 +36,7 @@ async def receive_chunk(
     with closing(Spool()) as spool:
 
         def should_stop() -> bool:
-            return is_overdue() or (spool.is_stuck and spool.end >= limits.UNSPILLED_CHUNK_BYTES)
+            return is_overdue() or (spool.is_stuck and spool.end >= UNSPILLED_CHUNK_BYTES)
 
         def make_way() -> None:
             if not memory.try_park():

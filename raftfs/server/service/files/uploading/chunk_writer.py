@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -23,6 +23,8 @@ from raftfs.server.service.files.uploading.upload_window import needs_window
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, Result, UploadChunk, UploadState
+
+HASHED_ON_LOOP_BYTES_MAX: Final = 512 * 1024  # hashing this much costs no more than a call in a thread
 
 ChunkAtOffset = tuple[int, ChunkRef]
 
@@ -76,7 +78,7 @@ class ChunkSender:
         return lambda: self._clock.monotonic() > due_s
 
     async def hash_chunks(self, *contents: Buffer) -> list[bytes]:
-        if sum(map(len, contents)) <= limits.HASHED_ON_LOOP_BYTES_MAX:
+        if sum(map(len, contents)) <= HASHED_ON_LOOP_BYTES_MAX:
             return [hash_chunk(data) for data in contents]
         return await self._workers.run(lambda: [hash_chunk(data) for data in contents])
 

@@ -8,6 +8,7 @@ that repeated edits do not fragment a file into tiny chunks.
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -25,6 +26,8 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef, ContentRange, FileVersion, Result, Stat, UploadChunk, UploadCopy
 from raftfs.server.state.tables.patches import find_unpatched_chunks
+
+COMPOSE_CHUNKS_MAX: Final = 10_000  # chunks that one command references; larger files need several commands
 
 
 class SourceRange(msgspec.Struct, frozen=True):
@@ -89,7 +92,7 @@ class _UploadBuilder:
                 source.version.content,
                 scanned,
                 source.stop,
-                limits.COMPOSE_CHUNKS_MAX,
+                COMPOSE_CHUNKS_MAX,
             )
             for content, offset, chunk in chunks:
                 await self._buffer_range(source, at, offset)

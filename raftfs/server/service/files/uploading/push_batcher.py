@@ -7,6 +7,7 @@ that opens a batch also pushes it, so a single writer never waits, and a cancell
 import asyncio
 import copy
 from contextlib import suppress
+from typing import Final
 
 from raftfs import errors, limits
 from raftfs.common.limit_waits import waits_at
@@ -14,6 +15,10 @@ from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushRes
 from raftfs.server.service.files.uploading.chunk_writer import ChunkSender
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
+
+PUSH_BATCH_BYTES_MAX: Final = limits.CHUNK_BYTES  # of such chunks in one push
+PUSH_BATCH_WAIT_S: Final = 0.01  # a batch waits this long to fill, for each chunk that is being pushed
+PUSH_BATCH_WAIT_S_MAX: Final = 0.1
 
 
 class _Batch:
@@ -47,7 +52,7 @@ class PushBatcher:
             return await self._send({digest: data}, write)
         timeout_s = round(self._proposer.timeout_s(write.timeout_s), 1)
         batch = self._open_batches.get(timeout_s)
-        if batch is not None and batch.size + len(data) > limits.PUSH_BATCH_BYTES_MAX:
+        if batch is not None and batch.size + len(data) > PUSH_BATCH_BYTES_MAX:
             self._close(timeout_s)
             batch = None
         if batch is None:
@@ -76,7 +81,7 @@ class PushBatcher:
         self._pushing_chunks += len(batch.chunks)
 
     async def _wait_until_closed(self, timeout_s: float, batch: _Batch) -> None:
-        wait_s = min(limits.PUSH_BATCH_WAIT_S * self._pushing_chunks, limits.PUSH_BATCH_WAIT_S_MAX)
+        wait_s = min(PUSH_BATCH_WAIT_S * self._pushing_chunks, PUSH_BATCH_WAIT_S_MAX)
         try:
             with self._waits.measure(), suppress(TimeoutError):
                 async with asyncio.timeout(wait_s):

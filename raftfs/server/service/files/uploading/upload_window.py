@@ -7,11 +7,16 @@ and their own timeouts would expire. The others stay in their clients' sockets.
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.latency_window import LatencyWindow
 from raftfs.common.limit_waits import LimitWaits
 from raftfs.common.net.semaphore import WeightedSemaphore
+
+UPLOADS_QUEUE_S: Final = 3.0  # the leader accepts as many large chunks at once as the cluster stores in this time
+UPLOADS_BYTES_MIN: Final = 3 * limits.CHUNK_BYTES
+UPLOADS_INITIAL_BYTES: Final = 8 * limits.CHUNK_BYTES  # until that speed is known
 
 
 def needs_window(size: int, *, ack_all: bool) -> bool:
@@ -23,11 +28,11 @@ class UploadWindow(WeightedSemaphore):
     """The bytes of the large chunks that are being received or stored."""
 
     def __init__(self, waits: LimitWaits) -> None:
-        super().__init__(limits.UPLOADS_INITIAL_BYTES, waits=waits)
+        super().__init__(UPLOADS_INITIAL_BYTES, waits=waits)
         self._window = LatencyWindow(
-            limits.UPLOADS_QUEUE_S,
-            least=limits.UPLOADS_BYTES_MIN,
-            initial=limits.UPLOADS_INITIAL_BYTES,
+            UPLOADS_QUEUE_S,
+            least=UPLOADS_BYTES_MIN,
+            initial=UPLOADS_INITIAL_BYTES,
             most=limits.UPLOADS_BYTES_MAX,
         )
         self._pushing_bytes = 0
