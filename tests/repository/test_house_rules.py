@@ -228,7 +228,6 @@ EXEMPT_CONSTANTS = {
     "queries/key_history": {"PAGE_HISTORIES_MAX"},
     "queries/kept_paths": {"RENAME_CHECK_ROWS_MAX"},
     "files/version_id_source": {"_BUCKETS_CACHED_MAX"},
-    "queries/moved_versions": {"_LOOKUPS_MAX"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
     "queries/history_gaps": {"HISTORY_GAP_ROWS_MIN", "HISTORY_GAPS_MAX"},
     "tables/pieces": {"CHUNK_BYTES"},

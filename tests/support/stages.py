@@ -318,7 +318,6 @@ STAGES = {
         "system/simulation/test_work_bounds.py::test_work_does_not_grow_with_the_state",
         "system/tls/test_outgoing.py",
         "system/upgrades/test_copies_across_formats.py",
-        "system/upgrades/test_slices_across_releases.py",
         "testing/test_cluster.py",
         "testing/test_plugin.py::test_plugin_fixtures_work_in_an_external_suite",
     ),

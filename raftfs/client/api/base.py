@@ -16,13 +16,11 @@ from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
 from raftfs.client.threads import CLIENT_THREADS
-from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
 lazy from raftfs.client.http.read_holds import ReadHolds
 
 
 class BaseClientMixin(Configured):
-    _slice_headers: ClassVar[Mapping[str, str]] = {STORE_REVISIONS: "true"}  # of requests that may contain slices
     _channel_profile: ClassVar[Profile] = Profile()
 
     @cached_property

@@ -157,7 +157,7 @@ class ComposeMixin(BaseClientMixin):
                 public=public or None,
             )
             query = encoding.ack_query_params(ack)
-            headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
+            headers = encoding.condition_headers(None, lease=lease)
             if in_place:
                 headers[IN_PLACE] = "true"
 

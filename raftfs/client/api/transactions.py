@@ -529,7 +529,7 @@ class TransactionMixin(ListingMixin):
         )
         await _copy_async_sources(asked, timeout)
         request = request.model_copy(update={"operations": await self._add_local_modes(asked, timeout)})
-        headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
+        headers = encoding.condition_headers(None, lease=lease)
         if asked._spares_settings:
             headers[SPARES_SETTINGS] = "true"
         is_import = any(

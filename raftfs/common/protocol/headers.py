@@ -65,9 +65,6 @@ VERSION_SPAN: Final = "Raftfs-Version-Span"
 WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
 AUTHOR: Final = "Raftfs-Author"
 
-STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
-"""Declares that the ``revision`` of each slice in a request is a point in time, and not the revision of a file."""
-
 EXACT_COPY: Final = "Raftfs-Exact-Copy"
 """Marks staged data of a restore, an import or a replicator, which quotas do not limit. Ignored without ``admin:/``."""
 

@@ -37,12 +37,11 @@ class ReadInfo(Struct, frozen=True):
 class WriteOptions(Struct, frozen=True):
     """Options of a write. ``key``: the idempotency key. ``timeout_s`` limits a small write as a whole, and each step of
     a large upload (None: the node's configured deadline). ``ack="all"``: respond only once the data and the log entry
-    are durable on every member. ``may_confuse_revisions``: the client may have put a file's own revision in a slice."""
+    are durable on every member."""
 
     key: str | None = None
     timeout_s: float | None = None
     ack: Ack = "quorum"
-    may_confuse_revisions: bool = False
     spares_settings: bool = False  # see ``headers.SPARES_SETTINGS``
     is_exact_copy: bool = False  # see ``headers.EXACT_COPY``
     origin: str | None = None  # the host that sent the request; only a hint for the route of its chunks

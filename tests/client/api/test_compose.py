@@ -118,7 +118,7 @@ async def test_slice_must_select_the_version_that_it_names(fs: AsyncClient, fold
 
 
 @pytest.mark.parametrize("change", ["rename", "rename of the parent", "exchange", "rename and overwrite"])
-async def test_ambiguous_slice_of_an_old_client_is_rejected(
+async def test_slice_from_before_an_atomic_save_has_the_former_contents(
     fs: AsyncClient, server_url: str, folder: str, change: str
 ) -> None:
     live, following, copy = f"{folder}/live/f", f"{folder}/next/f", f"{folder}/copy"
@@ -141,10 +141,9 @@ async def test_ambiguous_slice_of_an_old_client_is_rejected(
         async with aiohttp.request("POST", f"{server_url}/v1/compose", json=body) as response:
             return response.status
 
-    assert await compose(revision=new.revision, length=3) == 409
-    assert not await fs.exists(copy)
-    # These can only be reads of the history.
-    assert await compose(revision=old.revision, length=3) == 201
+    assert await compose(revision=new.revision, length=3) == 201
+    assert await fs.read(copy) == b"old"
+    assert await compose(revision=old.revision, length=3) == 200
     assert await compose(revision=new.revision, length=3, version=old.revision) == 200
     assert await compose(revision=new.revision, length=4) == 200
     assert await compose(revision=new.revision) == 200

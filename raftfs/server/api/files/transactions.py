@@ -8,7 +8,7 @@ from raftfs import errors
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash, split
-from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
+from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
 from raftfs.models import CopyRequest, EntryType, MoveRequest, PublicRequest, UndeleteRequest
@@ -64,13 +64,6 @@ _WRITE_ERRORS: Final = (
     errors.ObjectLocked,
 )
 _TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.BucketNotFound, errors.UploadNotFound, errors.ObjectLockNotEnabled)
-_STORE_REVISIONS: Final = Parameter(
-    STORE_REVISIONS,
-    "Declares that the `revision` of each part is a revision of the store. Without this header, a part that has "
-    "`revision` and `length` but no `version` is rejected if a file with that revision later replaced the selected "
-    "one.",
-    {"type": "string", "enum": ["true"]},
-)
 _COMPLETES: Final = Parameter(
     "completes",
     "The ID of an S3 multipart upload to `path`, which must exist and ends with this write. Requires data format 8.",
@@ -185,15 +178,13 @@ class TransactionRoutes(RouteGroup):
         "applied and the first error is returned. Its `detail` starts with the zero-based index of the item that "
         "failed, such as `if[0]: ...` or `do[3]: ...`.",
         query=(ACK,),
-        headers=(IDEMPOTENCY_KEY, _STORE_REVISIONS),
+        headers=(IDEMPOTENCY_KEY,),
         body=shapes.TransactionRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
         raises=(*_TRANSACTION_ERRORS, errors.Pruned),
         responses={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
     )
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
-        if body.marker is None:  # the replicators of all releases send revisions of the store
-            write = _with_revision_check(request, write)
         if SPARES_SETTINGS in request.headers:
             write = msgspec.structs.replace(write, spares_settings=True)
         command, result = await self._run_transaction(body, write)
@@ -224,14 +215,13 @@ class TransactionRoutes(RouteGroup):
         "Source files are read as of the moment when the new file is created, unless a part specifies a "
         "revision.",
         query=(ACK, _COMPLETES),
-        headers=(IDEMPOTENCY_KEY, IN_PLACE_WRITE, _STORE_REVISIONS),
+        headers=(IDEMPOTENCY_KEY, IN_PLACE_WRITE),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
         raises=_TRANSACTION_ERRORS,
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
     )
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
-        write = _with_revision_check(request, write)
         command = msgspec.structs.replace(_commit_file_command(body), in_place=is_in_place_request(request.headers))
         parts = _parse_compose_parts(body)
         composer = self.service.composer
@@ -250,13 +240,6 @@ def _operation_result_json(one: AppliedOperation) -> dict[str, object]:
         "revision": one.revision,
     }
     return fields | {"version_id": one.version_id} if one.version_id else fields
-
-
-def _with_revision_check(request: Request, write: WriteOptions) -> WriteOptions:
-    declared = request.headers.get(STORE_REVISIONS)
-    if declared not in (None, "true"):
-        raise errors.InvalidRequest(f"{STORE_REVISIONS} must be `true` or absent, not {declared!r}")
-    return msgspec.structs.replace(write, may_confuse_revisions=declared is None)
 
 
 def _parse_transaction(

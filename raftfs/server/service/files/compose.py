@@ -26,7 +26,7 @@ from raftfs.errors import (
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import has_role, require_role, require_version_access
 from raftfs.server.service.files.patch_compaction import PatchCompactor, may_be_due_after, patch_series_fill_ratio
-from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
+from raftfs.server.service.files.slices import Slice, open_slice
 from raftfs.server.service.files.uploading.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.uploading.quota_allowance import UploadClaim
 from raftfs.server.service.files.uploading.uploads import UploadProgress, UploadService
@@ -389,8 +389,6 @@ class FileComposer:
         version = open_slice(self._reader, part)
         if part.revision is not None:
             require_version_access(self._reader, version.stat, "get-versions")
-        if write.may_confuse_revisions:
-            require_unambiguous(self._reader, part, version)
         size = version.stat.size
         stop = size if part.length is None else part.offset + part.length
         if not part.offset <= stop <= size:

@@ -1,13 +1,12 @@
-"""Slices: references to byte ranges of stored files, and the checks that each selects the intended version."""
+"""Slices: references to byte ranges of stored files, and the check that each selects the intended version."""
 
 import msgspec
 
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import Conflict, NotFound, Pruned
+from raftfs.errors import NotFound, Pruned
 from raftfs.models.transactions import wrong_version_error
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion
-from raftfs.server.state.queries.moved_versions import find_moved_version
 from raftfs.server.state.reads.entries import open_version, stat_path
 
 
@@ -39,23 +38,3 @@ def open_slice(reader: Reader, part: Slice) -> FileVersion:
     if part.version is not msgspec.UNSET and found.stat.revision != part.version:
         raise wrong_version_error(part.path, found.stat.revision, part.version)
     return found
-
-
-def require_unambiguous(reader: Reader, part: Slice, found: FileVersion) -> None:
-    """Raise Conflict if the slice, which selects ``found``, may be meant for a file that has since replaced it.
-
-    Clients before 0.2.1 send a file's own revision as ``revision``, always with a length. The same request can be a
-    correct read of the history, so neither version may be served.
-    """
-    if part.revision is None or part.length is None or part.version is not msgspec.UNSET:
-        return
-    if found.stat.revision == FileRevision(part.revision):
-        return
-    moved = reader.run_query(find_moved_version, part.path, part.revision)
-    if moved is None or moved.content == found.content or moved.size < part.offset + part.length:
-        return
-    raise Conflict(
-        f"revision {part.revision} of {part.path} is ambiguous: a file with that revision was later moved to this "
-        "path, which held another file at that time. Upgrade the client or S3 gateway, or add `version` to the part",
-        outcome="not_applied",
-    )
