@@ -278,7 +278,7 @@ def test_replicator_presents_each_cluster_with_its_own_credentials(made: dict[st
         ):
             _, *words = shlex.split(command)
             assert run([*words, "--help"]) == 0, "the command has no such option"
-            files = [each for each in words[1:-1] if not each.startswith(("--from=", "--to="))]
+            files = [each for each in words[2:-1] if not each.startswith(("--from=", "--to="))]
             assert files == [f"--{each}" for each in source] + [f"--to-{each}" for each in target]
         assert re.findall(r"^LoadCredential=(.+):", unit, re.MULTILINE) == [each.split("=")[1] for each in other]
 
