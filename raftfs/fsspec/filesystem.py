@@ -26,9 +26,9 @@ from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Trans
 from raftfs.client import environment as variables
 from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
-from raftfs.client.api.history import find_snapshot_revision
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
+from raftfs.client.api.moments import find_snapshot_revision
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.blocking.standard_io import FileMode

@@ -46,7 +46,6 @@ STAGES = {
         "common/disk/test_mapped_writes.py",
         "common/disk/test_space_reserve.py",
         "common/http/test_aiohttp_private_names.py",
-        "compatibility/test_import_aliases.py",
         "deploy/test_package_help.py",
         "docs/test_code_references.py",
         "docs/test_command_lines.py",

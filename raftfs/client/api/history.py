@@ -2,29 +2,24 @@
 
 import dataclasses
 from collections.abc import Iterable, Mapping
-from datetime import datetime
 from functools import partial
 
 from raftfs import limits, models
 from raftfs.client.api import legacy
-from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.legacy import send_page_request
+from raftfs.client.api.moments import find_revision_at
 from raftfs.client.api.namespace import Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import condition_headers, quote_path
-from raftfs.client.http.request import Request, json_request
-from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
+from raftfs.client.http.request import json_request
+from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
-    Forbidden,
-    InvalidRequest,
     NoSuchRoute,
     ObjectLocked,
     Pruned,
     RaftfsError,
-    Unauthorized,
     UpgradeUnfinished,
 )
 from raftfs.models.validation import build_model
@@ -214,20 +209,7 @@ class History[C](Namespace[C]):
         Raises InvalidRequest if the string is neither a time nor a snapshot's name, or the time is in the future, and
         Pruned if the history no longer reaches back that far.
         """
-        if isinstance(moment, str) and may_be_snapshot_name(moment):
-            revision = await find_snapshot_revision(self._client, moment, timeout)
-            if revision is not None and parses_as_time(moment):
-                raise InvalidRequest(
-                    f"{moment!r} is both a time and the name of a snapshot: pass '{moment} ago' for the time, or "
-                    f"revision {revision} for the snapshot",
-                    outcome="not_applied",
-                )
-            if revision is not None:
-                return revision
-        time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
-        query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
-        request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
-        return (await send_page_request(self._client._fetch_listing, request, skip_pruned=True)).revision
+        return await find_revision_at(self._client, moment, timeout)
 
     @call
     async def bookmark(self, after: models.Bookmark | None = None, *, timeout: float | None = None) -> models.Bookmark:
@@ -253,28 +235,6 @@ class History[C](Namespace[C]):
 
     async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
         return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)
-
-
-async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: float | None) -> StoreRevision | None:
-    """Return the revision of the snapshot named ``at``, or else None if that is a time. Raises InvalidRequest."""
-    is_time = parses_as_time(at)
-    try:
-        found = await client._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), models.SnapshotList)
-    except (Forbidden, Unauthorized) as error:  # a client that may not list snapshots cannot use their names
-        if is_time:
-            return None
-        error.way_out = f"{at!r} is not a time, so it was taken for the name of a snapshot"
-        raise
-    for snapshot in found.snapshots:
-        if snapshot.name == at:
-            return snapshot.revision
-    if is_time:
-        return None
-    # Not SnapshotNotFound, which is a FileNotFoundError: callers would take it for a missing file.
-    raise InvalidRequest(
-        f"{at!r} is neither a time nor the name of a snapshot: use a time such as {TIME_EXAMPLES}",
-        outcome="not_applied",
-    )
 
 
 def _identify(change: models.undo.UndoneChange) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from typing import Any, Final
 from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.legacy import send_page_request
+from raftfs.client.api.moments import find_revision_at
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
@@ -59,8 +60,7 @@ class ListingMixin(BaseClientMixin):
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
         if not isinstance(at, Moment):
             raise InvalidRequest(f"at must be a datetime or a str, not {type(at).__name__}", outcome="not_applied")
-        # By its earlier name, because ``History`` depends on this class.
-        return StoreRevision(await self.revision_at(at, timeout=timeout))  # type: ignore[attr-defined]
+        return await find_revision_at(self, at, timeout)
 
     async def stat(
         self,
