@@ -41,7 +41,7 @@ def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
         path, revision = wrong.popitem()
         for each in wrong.items():
             fs.history.delete(*each)
-        done = run_cli(cluster, "history", path, "--forget", str(revision), "--wait")
+        done = run_cli(cluster, "history", "delete", path, "--revision", str(revision), "--wait")
         assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "erased from all members"), done.stderr
         assert files_containing(SECRET, cluster.dir) == []
         assert not any("snapshot" in cluster.log_tail(node, 1000) for node in cluster.nodes)

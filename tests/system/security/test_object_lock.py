@@ -105,7 +105,7 @@ def test_command_cannot_destroy_a_locked_version(vault: Vault, capfd: pytest.Cap
     cli.write(path)
     cli.remove(path)
     _assert_rejected(
-        lambda: cli._run("history", path, "--forget", revision, "--bypass-governance"),
+        lambda: cli._run("history", "delete", path, "--revision", revision, "--bypass-governance"),
         lambda: cli._run("retention", "set", path, "none", "--revision", revision, "--bypass-governance"),
         lambda: cli._run("rm", "-r", vault.path),
         lambda: cli._run("mv", vault.path, "/moved"),

@@ -80,7 +80,7 @@ def test_copies_have_the_rest(raftfs: Raftfs, cluster: LocalCluster, home: Path,
     with urlopen(f"{cluster.url}/v1/archive/d?revision={revision}&skip_pruned=true") as response:
         archive = zipfile.ZipFile(io.BytesIO(response.read()))
     assert archive.namelist() == ["d/", "d/a", "d/busy.PRUNED.txt", "d/sub/", "d/sub/z"]
-    planned = raftfs("restore", "/d", "--revision", str(revision), "--dry-run")
+    planned = raftfs("snapshot", "restore", "/d", "--revision", str(revision), "--dry-run")
     assert (planned.code, planned.out.split()[2::3]) == (FAILURE, ["/d/a", "/d/sub/z"])
 
 

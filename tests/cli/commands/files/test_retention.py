@@ -42,16 +42,17 @@ def test_enabling_again_keeps_the_default_retention(raftfs: Raftfs, worm: str) -
 
 def test_locks_are_shown_and_protect_versions(raftfs: Raftfs, worm: str) -> None:
     file = f"{worm}/a"
-    assert "LOCK" not in raftfs("history", file).out
+    assert "LOCK" not in raftfs("history", "list", file).out
     assert raftfs("retention", "set", file, "governance", "2200-01-31").code == 0
     assert raftfs("retention", "hold", file).code == 0
-    for words in (("stat", file), ("history", file), ("retention", "list", worm)):
+    for words in (("stat", file), ("history", "list", file), ("retention", "list", worm)):
         assert "legal hold, governance until 2200-01-31 00:00:00" in raftfs(*words).out
-    forget = ("history", file, "--forget", str(json.loads(raftfs("stat", file, "--json").out)["revision"]))
-    assert raftfs(*forget, "--bypass-governance").code == DENIED
+    revision = json.loads(raftfs("stat", file, "--json").out)["revision"]
+    delete = ("history", "delete", file, "--revision", str(revision))
+    assert raftfs(*delete, "--bypass-governance").code == DENIED
     assert raftfs("retention", "release", file).code == 0
-    assert raftfs(*forget).code == DENIED
-    assert raftfs(*forget, "--bypass-governance").code == 0
+    assert raftfs(*delete).code == DENIED
+    assert raftfs(*delete, "--bypass-governance").code == 0
 
 
 def test_revisions_that_history_and_list_print_select_their_version(raftfs: Raftfs, worm: str) -> None:
@@ -59,7 +60,7 @@ def test_revisions_that_history_and_list_print_select_their_version(raftfs: Raft
     raftfs("mv", f"{worm}/a", file)
     raftfs("mkdir", f"{worm}/later")
     raftfs("rm", file)
-    revision = raftfs("history", file).out.splitlines()[1].split()[0]
+    revision = raftfs("history", "list", file).out.splitlines()[1].split()[0]
     assert raftfs("retention", "set", file, "governance", "1d", "--revision", revision).code == 0
     assert raftfs("retention", "hold", file, "--revision", revision).code == 0
     assert raftfs("retention", "list", file).out.splitlines()[1].split()[0] == revision
