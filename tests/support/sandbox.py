@@ -62,7 +62,7 @@ def enter_mount_namespace(visible: Path) -> None:
     """Let every user reach ``visible``, the checkout and Python, even below a directory such as /root. Nothing changes
     for other processes. Call this before any thread starts."""
     needed = {visible, CHECKOUT, Path(sys.prefix), Path(sys.base_prefix), Path(sys.executable).resolve().parent}
-    needed = {path.resolve() for path in needed}
+    needed = {path.absolute() for path in needed} | {path.resolve() for path in needed}  # pyenv has links
     _call("unshare", _CLONE_NEWNS)
     _mount("none", Path("/"), flags=_MS_REC | _MS_PRIVATE)
     _detach_mounts_of_other_tests(needed)
