@@ -87,7 +87,8 @@ def test_node_survives_a_reload_and_its_failure_ends_the_server(tmp_path: Path, 
     reader.wait_for_health("ok")
     assert reader.visit() == 1
     node = node_pid(server)
-    (program,) = child_pids(server) - {node}
+    command_lines = {pid: Path(f"/proc/{pid}/cmdline").read_text() for pid in child_pids(server) - {node}}
+    (program,) = (pid for pid, line in command_lines.items() if "resource_tracker" not in line)  # of Flask's debugger
 
     def has_reloaded() -> bool:
         source.touch()  # repeatedly, because the reloader may not have seen the file yet

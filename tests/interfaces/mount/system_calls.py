@@ -30,6 +30,16 @@ def fsync_directory(folder: Path) -> None:
         os.close(descriptor)
 
 
+def copy_file_range(source: int, target: int, count: int, start: int | None = None, offset: int | None = None) -> int:
+    """Like ``os.copy_file_range``, which a Python that was built for an old C library lacks."""
+    source_at, target_at = (None if at is None else ctypes.byref(ctypes.c_int64(at)) for at in (start, offset))
+    copied = libc.copy_file_range(source, source_at, target, target_at, ctypes.c_size_t(count), 0)
+    if copied < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return copied
+
+
 def create_file(path: str) -> None:
     os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
 

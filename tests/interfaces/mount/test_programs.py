@@ -11,6 +11,7 @@ import pytest
 
 from tests.interfaces.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry
 from tests.interfaces.mount.programs import create_sample_tree, run_program
+from tests.interfaces.mount.system_calls import copy_file_range
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
@@ -146,7 +147,7 @@ def test_server_side_copy_includes_unsaved_changes(place: SharedDirectory) -> No
         source.flush()
         target.write(b"begin")
         target.flush()
-        assert os.copy_file_range(source.fileno(), target.fileno(), 20_000_000, 0, 5) == 20_000_000
+        assert copy_file_range(source.fileno(), target.fileno(), 20_000_000, 0, 5) == 20_000_000
         assert os.pread(target.fileno(), 10, 0) == b"beginnew" + data[3:5]
         os.pwrite(target.fileno(), b"middle", 10_000_000)
     expected = bytearray(b"beginnew" + data[3:20_000_000])

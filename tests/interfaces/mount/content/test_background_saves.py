@@ -13,6 +13,7 @@ import pytest
 
 from raftfs import LocalCluster
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory, skip_unless_mountable
+from tests.interfaces.mount.system_calls import copy_file_range
 from tests.support.clusters import wait_until
 from tests.support.http_requests import send
 from tests.support.pruning import is_pruned
@@ -168,7 +169,7 @@ def test_copied_range_is_saved_even_if_its_source_is_pruned_first(tmp_path: Path
         try:
             with (mounted.directory / "copy").open("wb", buffering=0) as target:
                 with (mounted.directory / "source").open("rb") as source:
-                    assert os.copy_file_range(source.fileno(), target.fileno(), len(data), 0, 0) == len(data)
+                    assert copy_file_range(source.fileno(), target.fileno(), len(data), 0, 0) == len(data)
                 revision = fs.revision()
                 fs.remove("/source")
                 wait_until("pruning", lambda: is_pruned(fs, revision))

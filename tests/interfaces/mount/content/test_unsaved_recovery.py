@@ -21,6 +21,7 @@ from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, lis
 from raftfs.testing.processes import raftfs_command
 from tests.interfaces.mount.conftest import MountProcess
 from tests.interfaces.mount.outages import pause_nodes
+from tests.interfaces.mount.system_calls import copy_file_range
 from tests.support.clusters import wait_until
 
 pytestmark = pytest.mark.cluster
@@ -225,7 +226,7 @@ def test_file_whose_uploads_were_discarded_is_not_saved(machine: Machine, large:
     machine.fs.write(f"{machine.top}/source", large[: 4 * MIB])
     directory = machine.mount.directory
     with suppress(OSError), (directory / "source").open("rb") as source, (directory / "file").open("wb") as file:
-        os.copy_file_range(source.fileno(), file.fileno(), 4 * MIB)
+        copy_file_range(source.fileno(), file.fileno(), 4 * MIB)
         machine.set_quota(1)
         file.write(large[: 5 * MIB])
     wait_until("a local copy", machine.records)

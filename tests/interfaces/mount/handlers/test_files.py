@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.interfaces.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry
+from tests.interfaces.mount.system_calls import copy_file_range
 
 LARGE_DATA = os.urandom(5_000_000)
 
@@ -219,7 +220,7 @@ def test_copy_file_range_into_an_unlinked_file_works(place: SharedDirectory) -> 
         (place.here / "removed").unlink()
         done = 0
         while done < len(data):
-            done += os.copy_file_range(source.fileno(), target.fileno(), len(data) - done, done, done)
+            done += copy_file_range(source.fileno(), target.fileno(), len(data) - done, done, done)
         assert target.read() == data
         os.ftruncate(target.fileno(), 5)
         assert os.pread(target.fileno(), 10, 0) == data[:5]

@@ -150,7 +150,7 @@ def test_counter_under_flock_loses_no_increment(place: SharedDirectory) -> None:
 
 
 def test_sqlite_writers_on_two_machines_lose_no_rows(place: SharedDirectory) -> None:
-    with sqlite3.connect(place.here / "db") as db:
+    with closing(sqlite3.connect(place.here / "db")) as db:
         db.execute("CREATE TABLE line (text TEXT)")
 
     def insert(folder: Path) -> None:

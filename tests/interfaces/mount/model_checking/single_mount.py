@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from tests.interfaces.mount.model_checking.trace import OperationTrace, read_all, read_path, result_or_errno
+from tests.interfaces.mount.system_calls import copy_file_range
 
 _NAMES: Final = ("a", "b", "c")
 _STEPS: Final = 150
@@ -39,7 +40,7 @@ def write_mapped(descriptor: int, start: int, data: bytes) -> None:
 def copy_range(source: int, start: int, target: int, offset: int, length: int) -> int:
     """Repeat ``copy_file_range`` until it makes no more progress."""
     done = 0
-    while done < length and (some := os.copy_file_range(source, target, length - done, start + done, offset + done)):
+    while done < length and (some := copy_file_range(source, target, length - done, start + done, offset + done)):
         done += some
     return done
 
