@@ -32,6 +32,7 @@
 
 - name: Inspect the surviving members
   hosts: raftfs_now_survivor
+  order: sorted # the group is in the order of the answers, and among equal survivors the first is chosen
   strategy: linear
   gather_facts: false
   become: true
