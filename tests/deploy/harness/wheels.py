@@ -75,7 +75,7 @@ def build_previous(source: Path) -> None:
     extract_files(PREVIOUS, source)
     constraints = f"--constraint={source}/deploy/roles/raftfs/files/constraints.txt"
     _build_wheel(source, source / "deploy/wheels", constraints, python=str(python))
-    command = source / "deploy/bin/raftfs"  # the controller looks there first, and the playbooks need their own release
+    command = source / "deploy/bin/raftfs"  # the playbooks need the command of their own release
     command.parent.mkdir()
     command.write_text(f'#!/bin/sh\nPYTHONPATH={source} exec {sys.executable} -P -m raftfs_cli "$@"\n')
     command.chmod(0o755)

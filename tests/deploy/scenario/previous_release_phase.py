@@ -82,7 +82,8 @@ class _Upgrade(PhaseRunner):
         self._previous_environments: dict[str, str] = {}
 
     async def install_previous(self) -> None:
-        await self._play("site.yml", project=self._previous_deploy, **self._previous)
+        command = str(self._previous_deploy / "bin/raftfs")
+        await self._play("site.yml", project=self._previous_deploy, raftfs_tls_command=command, **self._previous)
         await self._expect_python("/usr")
         self._previous_environments = await self._environments()
         async with self._site.connect() as client:
