@@ -5,7 +5,7 @@ A release raises each number by at most one and still supports the previous valu
 
 from typing import Final
 
-FORMAT_VERSION: Final = 10
+FORMAT_VERSION: Final = 11
 """The newest format of the replicated data (commands, results and tables) that this release supports."""
 
 FORMAT_VERSION_MIN: Final = 1
