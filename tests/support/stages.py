@@ -316,7 +316,6 @@ STAGES = {
         "system/simulation/test_simulation.py::test_pending_read_completes_when_all_other_members_are_removed",
         "system/simulation/test_work_bounds.py::test_work_does_not_grow_with_the_state",
         "system/tls/test_outgoing.py",
-        "system/upgrades/test_copies_across_formats.py",
         "testing/test_cluster.py",
         "testing/test_plugin.py::test_plugin_fixtures_work_in_an_external_suite",
     ),

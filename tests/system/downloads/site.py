@@ -26,8 +26,6 @@ NODES = ("n1", "n2", "n3")
 GATEWAYS = ("s3", "webdav")
 _PORT_KINDS = ("node", "peer", "frontend", *GATEWAYS)
 _WAIT_S = 90.0
-OLDEST_FORMAT = 8
-"""That of release 0.5, which one test runs as a member."""
 
 
 class Site:
@@ -52,7 +50,6 @@ class Site:
             self.start_node(node, n2_program if node == "n2" else ())
         for node in NODES:
             self.wait_ready("node", node)
-        wait_until("S3 keys and versions", lambda: self.fs.admin.cluster.status().format >= OLDEST_FORMAT)
         self.fs.admin.cluster.transfer("n1")
         self._secret = self.fs.admin.tokens.create("everything", ["admin:/"], s3=True)
         self.fs.mkdir("/bucket")

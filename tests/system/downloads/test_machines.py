@@ -15,8 +15,7 @@ from botocore.exceptions import ClientError
 from tests.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up, run_program
 from tests.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.support.clusters import wait_until
-from tests.support.releases import extract_release
-from tests.system.downloads.site import GATEWAYS, MIB, NODES, OLDEST_FORMAT, Site
+from tests.system.downloads.site import GATEWAYS, MIB, NODES, Site
 
 pytestmark = pytest.mark.deep
 INNER_RANGE = f"bytes=1-{2 * MIB}"
@@ -160,17 +159,3 @@ def test_member_is_killed_halfway_and_returns_without_chunks(site: Site) -> None
     for chunk in (site.folder / "n2" / "chunks").glob("??/*"):
         chunk.unlink(missing_ok=True)
     assert site.get("s3", "n2", "large") == site.large
-
-
-def test_member_of_release_0_5_is_left_alone(tmp_path: Path, network: NamespaceNetwork) -> None:
-    with closing(Site(tmp_path, network)) as mixed:
-        mixed.start(n2_program=extract_release(OLDEST_FORMAT, tmp_path / "old").program)
-        for kind in GATEWAYS:
-            mixed.start_gateway(kind, "n2")
-        mixed.start_gateway("s3", "n3")
-        mixed.wait_routed("s3", "n3", "n3")
-        wait_all_routed(mixed, "n1")
-        assert not any(count_failures(mixed, kind) for kind in GATEWAYS)
-        mixed.fs.admin.cluster.transfer("n2")
-        with mixed.expecting(n3=40):
-            assert mixed.get("s3", "n3", "large") == mixed.large

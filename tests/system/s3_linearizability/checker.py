@@ -1,6 +1,6 @@
 """Checks a history of S3 calls against the model of a bucket, with the search that the nemesis uses."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import partial
 from typing import NamedTuple
 
@@ -36,25 +36,3 @@ def _step(bucket: model.Bucket, observed: _ObservedCall, *, needs_order: bool) -
     if after is not bucket and not needs_order:  # or each pair of concurrent writes would double the states for good
         after = after.without_order_of_old_versions()
     return after, observed.result if observed.result in allowed else "(another result)"
-
-
-def allow_separate_steps(history: Iterable[Operation]) -> Iterator[Operation]:
-    """Weaken a history to what holds before data format 8: a copy reads and writes at two instants, an upload ends
-    after its object appears, and listings may show the empty directories that a delete has yet to remove."""
-    for one in history:
-        may_have_succeeded = one.result is None or one.result.startswith(model.OK)
-        match one.call:
-            case model.Copy() if may_have_succeeded:
-                yield replace(one, call=model.ReadSource(one.call))
-                yield replace(one, call=model.WriteTarget(one.call))
-            case model.List(delimiter="/") | model.ListParts() if may_have_succeeded:
-                continue
-            case model.List():
-                yield replace(one, result=" ".join(word for word in one.result.split() if not _is_directory(word)))
-            case _:
-                yield one
-
-
-def _is_directory(listed_entry: str) -> bool:
-    key, _, _ = listed_entry.partition("=")
-    return key == "" or key.endswith("/")  # keys are relative to the episode's own directory

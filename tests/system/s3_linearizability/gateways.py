@@ -41,10 +41,9 @@ class Gateway:
         if request.method not in ("GET", "HEAD"):
             self.write_sent.set()
 
-    def start(self, program: Sequence[str] | None = None, options: Sequence[str] = ()) -> None:
-        arguments = [*self._arguments, *options]
+    def start(self, program: Sequence[str] | None = None) -> None:
         self._process = spawn(
-            arguments, log=self._log, exit_pipe=self._exit_pipe, program=program, variables=self._variables
+            self._arguments, log=self._log, exit_pipe=self._exit_pipe, program=program, variables=self._variables
         )
 
     def is_ready(self) -> bool:
@@ -71,25 +70,28 @@ class Gateway:
 
 
 @contextmanager
-def run_gateways(
-    cluster: LocalCluster,
-    format: int = FORMAT_VERSION,
-    program: Sequence[str] | None = None,
-    options: Sequence[str] = (),
-) -> Iterator[list[Gateway]]:
-    """Wait for the data format, and create the buckets, an administrator's key and one with a policy. The first
-    gateway reads from a node's files."""
+def run_gateways(cluster: LocalCluster) -> Iterator[list[Gateway]]:
+    """Run the gateways for an administrator's key and one with a policy."""
     with cluster.client() as fs:
-        wait_until(f"data format {format}", lambda: fs.admin.cluster.status().format == format)
+        wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
         secrets = {"admin": fs.admin.tokens.create("admin", ["admin:/"], s3=True), "user": _USER_SECRET}
         fs.admin.policies.set("episodes", _POLICY)
         fs.admin.users.set("user", secret=_USER_SECRET, policies=["episodes"])
+    with run_gateways_for_keys(cluster, secrets) as gateways:
+        yield gateways
+
+
+@contextmanager
+def run_gateways_for_keys(
+    cluster: LocalCluster, secrets: dict[str, str], program: Sequence[str] | None = None
+) -> Iterator[list[Gateway]]:
+    """Run the gateways, and create the buckets with the key "admin". The first gateway reads from a node's files."""
     local_port, remote_port = free_ports(2)
     local = Gateway(cluster, "local", local_port, secrets, RAFTFS_NODE_DATA_DIR=str(cluster.data_dir("n1")))
     remote = Gateway(cluster, "remote", remote_port, secrets)
     with ExitStack() as stack:
         for gateway in (local, remote):
-            gateway.start(program, options)
+            gateway.start(program)
             stack.enter_context(closing(gateway))
         wait_until("the gateways", lambda: local.is_ready() and remote.is_ready())
         create_buckets(local.connections["admin@local"])

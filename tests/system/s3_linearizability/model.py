@@ -32,18 +32,6 @@ class Copy(Struct, frozen=True):
     if_source_match: str | None = None
 
 
-class ReadSource(Struct, frozen=True):
-    """The first step of a copy that is not atomic."""
-
-    copy: Copy
-
-
-class WriteTarget(Struct, frozen=True):
-    """The second step of a copy that is not atomic."""
-
-    copy: Copy
-
-
 class Delete(Struct, frozen=True):
     key: str
     if_match: str | None = None
@@ -88,7 +76,7 @@ class ListVersions(Struct, frozen=True):
 
 
 Read = Get | Head | List | ListVersions | ListParts
-Call = Read | Put | Copy | ReadSource | WriteTarget | Delete | DeleteVersion | Complete | Abort
+Call = Read | Put | Copy | Delete | DeleteVersion | Complete | Abort
 
 
 class Version(NamedTuple):
@@ -108,8 +96,6 @@ class Bucket(NamedTuple):
     """Sorted by key, and then from the newest to the oldest."""
     completed: frozenset[str] = frozenset()
     aborted: frozenset[str] = frozenset()
-    copying: frozenset[Version] = frozenset()
-    """The versions that are between ``ReadSource`` and ``WriteTarget``."""
     delete_parity: bool = False
     """The search applies an operation early if it changes nothing and has the recorded result. The result of a delete
     does not show whether the key existed, so every delete must change the state."""
@@ -154,7 +140,7 @@ def apply(bucket: Bucket, call: Call) -> tuple[Bucket, set[str]]:
             if error := _condition_error(bucket.current(key), if_match, if_absent=if_absent):
                 return bucket, {error}
             return bucket.with_version(Version(key, name, name)), {OK}
-        case Copy() | ReadSource() | WriteTarget():
+        case Copy():
             return _copy(bucket, call)
         case Delete(key, if_match):
             if error := _condition_error(bucket.current(key), if_match):
@@ -180,21 +166,13 @@ def _condition_error(current: Version | None, if_match: str | None, *, if_absent
     return None
 
 
-def _copy(bucket: Bucket, call: Copy | ReadSource | WriteTarget) -> tuple[Bucket, set[str]]:
-    copy = call if isinstance(call, Copy) else call.copy
-    if isinstance(call, WriteTarget):
-        for new in bucket.copying:
-            if new.name == copy.name:
-                return bucket.with_version(new)._replace(copying=bucket.copying - {new}), {success([new.content])}
-        return bucket, set()
+def _copy(bucket: Bucket, copy: Copy) -> tuple[Bucket, set[str]]:
     source = bucket.current(copy.source)
     if source is None:
         return bucket, {NO_KEY}
     if error := _condition_error(source, copy.if_source_match):
         return bucket, {error}
     new = Version(copy.key, copy.name, source.content)
-    if isinstance(call, ReadSource):
-        return bucket._replace(copying=bucket.copying | {new}), {success([new.content])}
     return bucket.with_version(new), {success([new.content])}
 
 

@@ -1,5 +1,7 @@
 """The S3 checker accepts correct histories, rejects wrong ones, and finds the bugs of release 0.4.0."""
 
+import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -10,9 +12,9 @@ from raftfs.testing import LocalCluster
 from tests.fault_injection.checkers.history import NEVER, Operation
 from tests.support.releases import extract_release
 from tests.support.seeds import next_seed
-from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation
+from tests.system.s3_linearizability.checker import find_violation
 from tests.system.s3_linearizability.episode import MIXES, Episode
-from tests.system.s3_linearizability.gateways import connections_of, run_gateways
+from tests.system.s3_linearizability.gateways import connections_of, run_gateways_for_keys
 from tests.system.s3_linearizability.model import (
     FAILED,
     NO_KEY,
@@ -83,20 +85,6 @@ def test_delete_of_a_missing_key_may_precede_or_follow_a_concurrent_put(result: 
     assert find_violation(followed_by(history, Get("a/k"), result), is_versioned=False) is None
 
 
-@pytest.mark.parametrize(
-    ("call", "result", "is_allowed"),
-    [
-        (Get("a/k"), "OK w1 w3", True),
-        (Get("a/k"), "OK w1 w1", False),
-        (List(), "OK a/k=w2 b/=(unwritten)", True),
-        (List(), "OK a/=(unwritten)", False),
-    ],
-)
-def test_separate_steps_excuse_only_their_own_effects(call: Call, result: str, is_allowed: bool) -> None:
-    history = followed_by([PUT, COPY_AROUND_OVERWRITE, OVERWRITE], call, result)
-    assert (find_violation(allow_separate_steps(history), is_versioned=False) is None) == is_allowed
-
-
 @pytest.fixture
 def old_connections(tmp_path: Path) -> Iterator[dict[str, Any]]:
     old = extract_release(7, tmp_path / "old")
@@ -105,7 +93,9 @@ def old_connections(tmp_path: Path) -> Iterator[dict[str, Any]]:
         for name in cluster.servers:
             cluster.start(name, wait=False, program=old.program)
         cluster.wait_ready()
-        with run_gateways(cluster, 7, old.program) as gateways:
+        create_key = [*old.program, "token", "create", "admin", "admin:/", "--s3"]
+        secret = subprocess.check_output(create_key, env=os.environ | cluster.environment, text=True).strip()
+        with run_gateways_for_keys(cluster, {"admin": secret}, old.program) as gateways:
             yield connections_of(gateways)
     finally:
         cluster.down()

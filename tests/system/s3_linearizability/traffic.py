@@ -1,4 +1,4 @@
-"""Runs and checks episodes in the background, while a test kills or upgrades servers."""
+"""Runs and checks episodes in the background, while a test kills servers."""
 
 import itertools
 import random
@@ -11,20 +11,17 @@ from typing import Any, Self
 from tests.fault_injection.checkers.linearizability import Undecided
 from tests.support.clusters import wait_until
 from tests.support.seeds import next_seed
-from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation
+from tests.system.s3_linearizability.checker import find_violation
 from tests.system.s3_linearizability.episode import MIXES, Episode
 from tests.system.s3_linearizability.model import OK, Copy, Delete, Get, List, Put
 
 
 class Traffic:
-    """Takes the mixes in turn, with and without versioning. Unless ``is_atomic``, it expects only what holds before
-    data format 8, and does not race the completions of one upload."""
+    """Takes the mixes in turn, with and without versioning."""
 
-    def __init__(self, connections: Mapping[str, Any], *, is_atomic: bool = True) -> None:
+    def __init__(self, connections: Mapping[str, Any]) -> None:
         self._connections = connections
-        self._is_atomic = is_atomic
-        mixes = [mix for name, mix in MIXES.items() if is_atomic or name != "completions"]
-        self._variants = list(itertools.product(mixes, (False, True)))
+        self._variants = list(itertools.product(MIXES.values(), (False, True)))
         self._draw = random.Random(next_seed())
         self._episodes: list[Episode] = []
         self._stop = threading.Event()
@@ -85,9 +82,8 @@ class Traffic:
 
     def _check(self, episode: Episode) -> bool:
         """Fail at a violation. Return False if the search gave up, so that the episode does not count as progress."""
-        history = episode.history if self._is_atomic else allow_separate_steps(episode.history)
         try:
-            violation = find_violation(history, is_versioned=episode.is_versioned)
+            violation = find_violation(episode.history, is_versioned=episode.is_versioned)
         except Undecided:
             print(f"undecided: {episode.mix}")
             return False

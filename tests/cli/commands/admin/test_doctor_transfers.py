@@ -1,14 +1,12 @@
 """``raftfs doctor`` writes and reads back large data without leaving a trace, and names the servers that fail."""
 
 import json
-import os
 import ssl
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from http.client import HTTPSConnection
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -19,9 +17,8 @@ from raftfs.client.doctor import diagnose
 from raftfs.client.transfer_check import check_transfers
 from raftfs.testing import LocalCluster
 from tests.cli.commands.admin.doctor_reports import findings_about
-from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
+from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, count_open_uploads
-from tests.support.releases import extract_release
 
 pytestmark = pytest.mark.cluster
 
@@ -39,10 +36,6 @@ import _sqlite3, sqlite3, sys
 _sqlite3.__file__ = "/nonexistent"
 sys.implementation.name = "otherpython"
 """
-WITHOUT_SOCKET_OPTION = """
-import socket
-del socket.TCP_NOTSENT_LOWAT
-"""
 
 
 @pytest.fixture
@@ -58,11 +51,11 @@ def doctor(cluster: LocalCluster, token: str | None = None) -> dict[str, Any]:
     return report
 
 
-def restart(cluster: LocalCluster, name: str, setup: str, launcher: Sequence[str] = ()) -> None:
+def restart(cluster: LocalCluster, name: str, setup: str) -> None:
     """Run a server on a Python that ``setup`` has made unusual."""
     code = f"{setup}\nimport runpy\nrunpy.run_module('raftfs_cli', run_name='__main__', alter_sys=True)"
     cluster.stop(name)
-    cluster.start(name, program=[*launcher, sys.executable, "-P", "-c", code])
+    cluster.start(name, program=[sys.executable, "-P", "-c", code])
 
 
 def test_check_changes_nothing_even_under_object_lock_and_a_full_quota(cluster: LocalCluster) -> None:
@@ -145,42 +138,3 @@ def test_servers_on_an_unusual_python_are_named(cluster: LocalCluster) -> None:
     assert [one["where"] for one in findings_about(report, "page_verification")] == [unverified]
     assert not report["ok"]
     assert count_open_uploads(cluster.data_dir(cluster.leader())) == 0
-
-
-@contextmanager
-def cluster_with_older_nodes(launcher: Sequence[str]) -> Iterator[LocalCluster]:
-    """n1 and n2 run the older release from the start, or the cluster would select a format that it cannot read."""
-    cluster = LocalCluster(nodes=3, **NO_ELECTIONS)
-    try:
-        for name in ("n1", "n2"):
-            cluster.start(name, wait=False, program=[*launcher, sys.executable, "-P", "-m", "raftfs_cli"])
-        for name in ("n3", "frontend"):
-            cluster.start(name, wait=False)
-        cluster.wait_ready()
-        yield cluster
-    finally:
-        cluster.down()
-
-
-@pytest.mark.deep
-def test_older_servers_are_checked_with_a_file(tmp_path: Path) -> None:
-    launcher = ["env", f"PYTHONPATH={extract_release(6, tmp_path / 'release').folder}"]
-    with cluster_with_older_nodes(launcher) as cluster, cluster.client() as fs:
-        restart(cluster, "n1", WITHOUT_SOCKET_OPTION, launcher)
-        wait_caught_up(cluster)
-        report = doctor(cluster)
-        assert {one["where"] for one in findings_about(report, "download")} - {cluster.url} == {"n1"}
-        assert {"n2", "n3"} <= {*report["transfers"]["served_by"]}
-        assert (list(fs.list("/")), fs.trash.list("/").versions) == ([], [])
-        shown = run_raftfs(cluster, "-e", cluster.url_of("n3"), "cluster", "capacity").stdout
-        assert "the usage of the disk of n1 is unknown" in shown
-        assert "unfinished uploads" in shown
-        assert "before 0.4.0" in run_raftfs(cluster, "-e", cluster.url_of("n2"), "cluster", "capacity").stdout
-
-        fs.write("/large", os.urandom(6 * MIB))
-        restart(cluster, "n1", "", launcher)
-        restart(cluster, "frontend", WITHOUT_SOCKET_OPTION, launcher)
-        wait_caught_up(cluster)
-        revision = fs.revision()
-        assert [one["where"] for one in findings_about(doctor(cluster), "download")] == [cluster.url]
-        assert fs.revision() == revision

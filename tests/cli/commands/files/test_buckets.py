@@ -8,11 +8,9 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs_cli.arguments.completion import complete_bucket_name
-from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import INTERRUPTED
 from tests.cli.conftest import Raftfs
 from tests.cli.terminal.typed_answers import QUESTION, terminal
-from tests.support.releases import extract_release
 
 
 @pytest.fixture(scope="module")
@@ -133,23 +131,3 @@ def test_apply_sets_a_history_policy_and_bucket_settings(raftfs: Raftfs, home: P
     for wrong in ('history_age = "6m"', "history_age = 5", "history_versions = true", 'tags = { "<" = "" }'):
         (home / "a.toml").write_text(f"{directory}{wrong}\n")
         assert "a.toml" in raftfs("apply", "--check", "a.toml").err, wrong
-
-
-@pytest.mark.deep
-@pytest.mark.cluster
-def test_apply_works_with_nodes_that_have_no_bucket_routes(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    release = extract_release(5, tmp_path / "release")
-    file = tmp_path / "a.toml"
-    file.write_text('[[directories]]\npath = "/app"\nversioning = true\ncors = [{origins = ["*"], methods = ["GET"]}]')
-    old = LocalCluster(nodes=1, dir=tmp_path / "cluster")
-    try:
-        for name in (*old.nodes, "frontend"):
-            old.start(name, wait=False, program=release.program)
-        old.wait_ready()
-        for summary in ("3 changes made", "nothing to change"):
-            assert run(["--endpoint", old.url, "apply", str(file), "--wait", "30"]) == 0
-            assert capfd.readouterr().out.splitlines()[-1] == summary
-        assert run(["--endpoint", old.url, "bucket", "list"]) != 0
-        assert "requires a newer release" in capfd.readouterr().err
-    finally:
-        old.down()
