@@ -12,7 +12,8 @@ FORMAT_VERSION_MIN: Final = 1
 """The oldest format that this release supports. It is the first release's format, so all existing data opens."""
 
 SERVED_FORMAT_MIN: Final = 10
-"""The oldest format in which a node serves requests. In older ones, it only applies the log and switches the format."""
+"""The oldest format in which a node serves requests: that of the previous release. In an older one, it only applies its
+log and switches."""
 
 UNDECIDED: Final = 0
 """The format of a database until its log has selected one: in a new cluster, and on a new member."""

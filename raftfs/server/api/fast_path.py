@@ -11,6 +11,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from raftfs import limits
 from raftfs.common.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.interned_headers import InternedHeaders
@@ -131,6 +132,8 @@ class NodeFastPath:
 
     def take(self, call: FastPathCall) -> Continuation | None:
         request, auth = call.request, self._app.authenticator
+        if not self._service.cluster.format_gate.is_open:
+            return None
         if request.write and not self._service.cluster.is_leader:
             return None
         if auth is not None:
@@ -181,7 +184,7 @@ class NodeFastPath:
         return partial(put_response, self._service.bucket_cache, command, proposal)
 
     def _start_put(self, command: CommitFile, data: bytes, write: WriteOptions) -> asyncio.Future[Result]:
-        if self._service.proposer.fits_into_command(len(data)):
+        if len(data) <= limits.INLINE_FILE_BYTES_MAX:
             command = replace(command, size=len(data), data=data)
             return self._service.proposer.propose_idempotent_nowait(command, write)
         put = self._service.uploads.put(command, UploadBody(data, len(data)), write)

@@ -123,3 +123,5 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """when this node last detected that it runs on an older copy of its data directory, in Unix ms; 0 if never"""
     is_removed: bool = False
     """whether another member reports that this one was removed or replaced"""
+    is_out_of_space: bool = False
+    """whether the log or the state machine is waiting for free disk space"""

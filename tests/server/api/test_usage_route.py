@@ -4,16 +4,13 @@ import os
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from raftfs.client import AsyncClient
 from raftfs.server.service.cluster.disk_advice import SharedFiles, advise
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
-@pytest.mark.parametrize("version", [1, 4])
-async def test_usage_is_measured_in_an_older_data_format(tmp_path: Path, version: int) -> None:
-    async with InProcessCluster(tmp_path, nodes=1, version=version) as cluster, AsyncClient(cluster.urls) as fs:
+async def test_usage_tells_files_from_history(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls) as fs:
         await fs.write("/f", os.urandom(100_000))
         await fs.write("/f", os.urandom(1000))
         [member] = await fs.admin.cluster.usage()

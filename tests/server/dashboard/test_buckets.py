@@ -290,25 +290,6 @@ def test_editor_keeps_the_file_identity_and_folders_show_their_last_change(
 
 
 @pytest.mark.deep
-async def test_format_5_offers_what_it_supports(browser: Browser, tmp_path: Path) -> None:
-    def enable_versioning_and_create_key(url: str) -> None:
-        browser.open(f"{url}/#buckets/docs")
-        assert not {"Edit: History policy", "Edit: Public access block"} & set(offered(browser))
-        press(browser, "Enable: Versioning")
-        browser.find("dialog[open]", "Old versions expire with the cluster's history")
-        submit(browser, "Enable versioning")
-        browser.open(f"{url}/#tokens")
-        create_s3_key(browser)
-        browser.find("dialog[open]", "Endpoint: ask your administrator")  # this node has no s3_url
-        browser.open("about:blank")
-
-    async with InProcessCluster(tmp_path, nodes=1, version=5) as old, AsyncClient(old.urls[0]) as fs:
-        await fs.mkdir("/docs")
-        await asyncio.to_thread(enable_versioning_and_create_key, old.urls[0])
-        assert (await fs.buckets.show("docs")).versioning == "Enabled"
-
-
-@pytest.mark.deep
 def test_object_lock_needs_a_confirmation_and_prevents_suspending(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

@@ -224,12 +224,3 @@ async def test_standby_lists_the_files_that_are_not_replicated(browser: Browser,
         await asyncio.to_thread(browser.find, "#marker", "from primary, up to revision 7")
         await asyncio.to_thread(browser.find, ".table tr", "/<b>lost 1 no intact replica")
         await asyncio.to_thread(browser.open, "about:blank")
-
-
-@pytest.mark.deep
-async def test_pages_say_what_needs_a_finished_upgrade(browser: Browser, tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path, nodes=1, version=4) as old:
-        for page in ("backups", "snapshots"):
-            await asyncio.to_thread(browser.open, f"{old.urls[0]}/#{page}")
-            await asyncio.to_thread(browser.find, ".view:not([hidden]) .live", "until the upgrade of the cluster")
-        await asyncio.to_thread(browser.open, "about:blank")

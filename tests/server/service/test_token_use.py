@@ -9,7 +9,7 @@ from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Grant, SetClock, TokenCreate, TokenRevoke
 from tests.fault_injection.in_memory.cluster import InProcessCluster
-from tests.support.three_services import FakeCluster, fake_cluster
+from tests.support.three_services import FakeCluster
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
@@ -71,15 +71,6 @@ async def test_a_use_is_not_left_in_the_future_when_the_clock_is_set_back(three:
     await three.leader.token_use.run_round()
     await three.leader.proposer.propose(SetClock(used_ms - 1000))
     assert three.leader.reader.run_query(load_token_uses, [token]) == {token: used_ms - 1000}
-
-
-async def test_format_4_records_nothing(tmp_path) -> None:
-    async with fake_cluster(tmp_path, 1, version=4) as one:
-        token = await create(one, "a")
-        index = one.machines["n1"].applied_index
-        use(one.leader, "a")
-        await one.leader.token_use.run_round()
-        assert (await last_uses(one.leader, [token]), one.machines["n1"].applied_index) == ({}, index)
 
 
 async def test_the_token_list_shows_reads_and_writes_on_any_node(tmp_path) -> None:

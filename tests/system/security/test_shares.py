@@ -1,7 +1,6 @@
 """Clients without a token can read only what is shared. Once a share is revoked, every node rejects the next
 request."""
 
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -10,10 +9,7 @@ import pytest
 
 from raftfs import AsyncClient, errors
 from raftfs.client.legacy import revoke_token_and_its_shares
-from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.server.state import StateMachine
 from tests.fault_injection.in_memory.cluster import InProcessCluster
-from tests.support.three_services import until
 from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
@@ -181,10 +177,7 @@ async def test_client_creates_and_revokes_share_links(cluster: InProcessCluster)
                 await fs.shares.delete(gone)
 
 
-@pytest.mark.parametrize("version", [4, FORMAT_VERSION])
-async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path: Path, version: int) -> None:
-    (tmp_path / "n1").mkdir()
-    StateMachine(tmp_path / "n1" / "state.db", version=version).close()
+async def test_token_is_revoked_with_its_own_shares_only(tmp_path: Path) -> None:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
         AsyncClient(cluster.urls, token=ROOT) as fs,
@@ -193,12 +186,7 @@ async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path:
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
         (earlier,) = await fs.shares.list()
         await fs.admin.tokens.revoke("ci")
-        # Format 4 distinguishes tokens of the same name by their creation times.
-        await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
         assert (len(await fs.shares.list()), len(await fs.shares.list(token="ci"))) == (2, 1)
-        if version == 4:
-            with pytest.raises(errors.UpgradeUnfinished):
-                await fs.admin.tokens.revoke("ci", shares=True)
         await revoke_token_and_its_shares(fs, "ci")
         assert (await fs.admin.tokens.list(), await fs.shares.list()) == ([], [earlier])

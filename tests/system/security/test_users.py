@@ -264,12 +264,3 @@ async def test_only_policies_have_wildcards(site: Site) -> None:
     team = await site.token("team", "admin:/a")
     with pytest.raises(errors.InvalidRequest, match="cannot have a wildcard"):
         await team.admin.tokens.create("wider", ["get,wildcard:/a"])
-
-
-async def test_format_6_rejects_the_rules_that_it_would_drop(site: Site) -> None:
-    older = (await site.clusters.start("older", version=6)).admin
-    for statement in (deny("GetObject", "*"), allow("GetObject", "a*"), allow("GetObject", "${aws:username}/*")):
-        with pytest.raises(errors.UpgradeUnfinished):
-            await older.policies.set("p", policy(statement))
-    stored = await older.policies.set("p", policy(allow("GetObject", "a/* b/file")))
-    assert "b/file" in stored.warnings[0]

@@ -7,6 +7,7 @@ from raftfs.compatibility.version_numbers import (
     FORMAT_VERSION_MIN,
     PROTOCOL_VERSION,
     PROTOCOL_VERSION_MIN,
+    SERVED_FORMAT_MIN,
     UNDECIDED,
 )
 
@@ -36,6 +37,8 @@ def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: S
             f"{_format_version_range(theirs.protocol_min, theirs.protocol_max)}: upgrade "
             f"{_member_to_upgrade(me, mine, other, theirs)}"
         )
+    if theirs.format_max < SERVED_FORMAT_MIN:  # so that the switch to that format need not wait for absent members
+        return f"{other} runs a release that is too old for a rolling upgrade: stop it, and install the release of {me}"
     active = max(mine.format, theirs.format)
     for name, versions in ((me, mine), (other, theirs)):
         understood = _format_version_range(versions.format_min, versions.format_max)

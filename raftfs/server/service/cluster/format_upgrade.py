@@ -1,4 +1,4 @@
-"""The cluster's data format, which is chosen at formation and upgraded once every member runs a newer release."""
+"""The cluster's data format, which is chosen at formation and upgraded once the members run a newer release."""
 
 import asyncio
 import logging
@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Final
 
 from raftfs import limits
-from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN, UNDECIDED
 from raftfs.errors import RaftfsError
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
@@ -24,7 +24,10 @@ def choose_next_format(present: int, members: Collection[NodeStatus | None], *, 
 
     ``members`` has None for each member that did not respond. Such a member might run an older release, so the cluster
     waits for it. A cluster without a format cannot wait forever: unless ``wait_for_all``, it ignores such members.
+    A format in which no requests are served ends without them too: the handshake admits no release that lacks the next.
     """
+    if UNDECIDED < present < SERVED_FORMAT_MIN:
+        return SERVED_FORMAT_MIN
     known = [member for member in members if member is not None]
     if not known or (None in members and (wait_for_all or present != UNDECIDED)):
         return None
@@ -42,18 +45,28 @@ class FormatUpgrader:
         self._proposer, self._clock, self._newest_format = proposer, context.clock, newest
         self._is_manual_upgrade = not context.config.auto_switch
         self._polling_since_s: float | None = None  # monotonic time of this leader's first status query
+        self._logged_reason: str | None = None
 
     async def run(self) -> None:
         present = UNDECIDED
         while present < self._newest_format:
             try:
                 present = self._reader.applied_position().format
+                self._log_reason_for_waiting(present)
                 await self.run_round(present)
             except RaftfsError as error:
                 log.info("data format check: %s", error.detail)
             except Exception:
                 log.exception("the data format check failed and will be retried")
-            await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else UPGRADE_POLL_S)
+            await asyncio.sleep(limits.FORMING_POLL_S if present < SERVED_FORMAT_MIN else UPGRADE_POLL_S)
+
+    def _log_reason_for_waiting(self, present: int) -> None:
+        if not UNDECIDED < present < SERVED_FORMAT_MIN:
+            return
+        reason = self._cluster.format_gate.explain_wait(present)
+        if reason != self._logged_reason:
+            log.warning("%s", reason)
+            self._logged_reason = reason
 
     async def run_round(self, present: int) -> None:
         if present == self._newest_format or not self._consensus.is_leader:

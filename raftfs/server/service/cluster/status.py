@@ -15,13 +15,14 @@ from raftfs.common.http.monitoring.traffic import TrafficCounters
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.tls import Credentials
 from raftfs.common.wording import plural
-from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, SERVED_FORMAT_MIN, UNDECIDED
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.cluster.disk_status import DiskKind, DiskStatus, list_separate_disks
 from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
+from raftfs.server.service.cluster.format_gate import FormatGate
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
@@ -143,6 +144,7 @@ class ClusterView:
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self._workers = context.workers
         self._context = context
+        self.format_gate = FormatGate(context)
         self._chunk_space = context.chunk_space
         self._started_s = context.clock.monotonic()
         self.has_open_files = False  # on any member, as of the last ``query_statuses``
@@ -434,12 +436,13 @@ class ClusterView:
         rejoining = self._consensus.rejoin_reason
         leader_id = None if status.is_removed else status.leader_id
         formed = version != UNDECIDED
-        format_text = f"data format {version}" if formed else "the members have not agreed on a data format yet"
+        is_served = version >= SERVED_FORMAT_MIN
+        format_text = f"data format {version}" if is_served else self.format_gate.explain_wait(version)
         return [
             ("leader", leader_id is not None, f"leader: {leader_id or self._describe_missing_leader(formed)}"),
             ("quorum", *self._quorum_contact_readiness(status.quorum)),
             ("lag", lag <= READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
-            ("format", formed, format_text),
+            ("format", is_served, format_text),
             ("disk", *self._disk_readiness()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
             ("chunks", True, chunks_text),  # missing chunks are read from peers, so this always passes

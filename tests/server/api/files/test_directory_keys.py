@@ -2,17 +2,13 @@
 
 from pathlib import Path
 
-import pytest
-
 from raftfs import AsyncClient
-from raftfs.compatibility.formats import Since
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 
-@pytest.mark.parametrize("version", [Since.DIRECTORY_OWNERSHIP - 1, Since.DIRECTORY_OWNERSHIP])
-async def test_new_leader_keeps_a_mode_that_it_has_not_applied_yet(tmp_path: Path, version: int) -> None:
-    async with InProcessCluster(tmp_path, version=version) as cluster, AsyncClient(cluster.urls[0]) as fs:
+async def test_new_leader_keeps_a_mode_that_it_has_not_applied_yet(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path) as cluster, AsyncClient(cluster.urls[0]) as fs:
         await fs.mkdir("/bucket/private", parents=True)
         cluster.log.slow.add("n2")
         await fs.set_metadata("/bucket/private", {"mode": "16832"})

@@ -4,7 +4,6 @@ import random
 from pathlib import Path
 
 import msgspec
-import pytest
 
 from raftfs import AsyncClient, Slice, limits
 from raftfs.server.chunks import hash_chunk
@@ -13,10 +12,9 @@ from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
 
-@pytest.mark.parametrize("version", [5, 6])
-async def test_writes_of_every_size_keep_the_identity_from_format_6_on(tmp_path: Path, version: int) -> None:
+async def test_writes_of_every_size_keep_the_identity(tmp_path: Path) -> None:
     rng = random.Random(1)
-    async with InProcessCluster(tmp_path, nodes=1, version=version) as cluster, AsyncClient(cluster.urls) as fs:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls) as fs:
         first = await fs.write("/f", b"")
         written = []
         for size in (1, limits.INLINE_FILE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
@@ -24,7 +22,7 @@ async def test_writes_of_every_size_keep_the_identity_from_format_6_on(tmp_path:
         written.append(await fs.compose("/f", [b"patch", Slice("/f", 5)], in_place=True))
         written.append(await fs.stat("/f"))
         for entry in written:
-            assert entry.file_id == (first.file_id if version == 6 else entry.contents_revision)
+            assert entry.file_id == first.file_id
         replaced = await fs.compose("/f", [Slice("/f")])
         assert replaced.file_id == replaced.revision
         assert (await fs.stat("/")).file_id is None

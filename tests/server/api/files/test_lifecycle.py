@@ -58,15 +58,6 @@ async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
         assert ((await client.admin.quotas.show("/logs")).files, await client.admin.lifecycle.list()) == (count, [])
 
 
-async def test_format_4_has_no_rules_and_accepts_none(tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls[0]) as client:
-        assert ((await client.admin.lifecycle.show("/")).rules, await client.admin.lifecycle.list()) == ([], [])
-        await cluster.nodes["n1"].service.lifecycle.run_round()
-        for call in (client.admin.lifecycle.set, client.admin.lifecycle.preview):
-            with pytest.raises(errors.UpgradeUnfinished):
-                await call("/", [LifecycleRule(id="all", expire_s=1)])
-
-
 async def test_overdue_pass_is_reported_until_it_has_run(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
 

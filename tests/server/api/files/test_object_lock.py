@@ -68,25 +68,6 @@ async def test_lock_survives_forwarding_to_the_leader(tmp_path: Path) -> None:
         assert [one.object_lock for one in (await client.history.list("/worm/f")).versions] == [LOCK, LOCK]
 
 
-async def test_format_4_rejects_locks_but_accepts_a_needless_bypass(tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls) as client:
-        file = await client.write("/worm/f", LARGE, parents=True)
-        for call in (
-            client.admin.retention.enable("/worm"),
-            client.admin.retention.hold("/worm/f", True),
-            client.write("/worm/g", b"x", object_lock=ASKED),
-            client.write("/worm/g", LARGE, object_lock=ASKED),
-            client.copy("/worm/f", "/worm/g", object_lock=ASKED),
-            client.compose("/worm/g", [b"x", Slice("/worm/f", 1)], object_lock=ASKED),
-        ):
-            with pytest.raises(errors.UpgradeUnfinished):
-                await call
-        assert (await client.admin.retention.show_all(), (await client.admin.retention.list()).versions) == ([], [])
-        assert (await client.history.delete("/worm/f", file.revision, bypass_governance=True)).versions == [
-            file.revision
-        ]
-
-
 async def test_governance_data_can_be_deleted_on_a_full_disk(client: AsyncClient, cluster: InProcessCluster) -> None:
     await client.admin.retention.enable("/worm", "governance", days=1)
     file = await client.write("/worm/f", b"x", object_lock=ObjectLockRequest(legal_hold=True))

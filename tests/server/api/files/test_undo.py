@@ -3,7 +3,6 @@
 import asyncio
 import random
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -358,11 +357,7 @@ async def test_a_person_is_selected_by_provider_and_subject(site: Site) -> None:
         assert results(await admin.history.undo(author, since="1h", dry_run=True)).keys() == {"/1-thief", "/1-renamed"}
 
 
-async def test_invalid_requests_and_format_4_are_rejected(site: Site, tmp_path: Path) -> None:
+async def test_invalid_requests_are_rejected(site: Site) -> None:
     for body in {"since": 99}, {"since": 0, "cursor": "nonsense"}, {"since": 0, "until": 99}:
         assert (await send(site.cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", **body})).status == 400
     assert (await send(site.cluster.urls[0], "GET", "/v1/changes?author=a", ROOT)).status == 400
-    async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
-        for call in client.history.changes, client.history.undo:
-            with pytest.raises(errors.UpgradeUnfinished):
-                await call("a", since=0)

@@ -5,7 +5,7 @@ import re
 import msgspec
 import pytest
 
-from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN, UNDECIDED
 from raftfs.server.consensus.transport.compatibility import SupportedVersions, find_incompatibility, local_versions
 from raftfs.server.consensus.transport.peer_port import PeerHello, PeerWelcome
 
@@ -25,12 +25,12 @@ def test_release_is_compatible_with_itself() -> None:
 @pytest.mark.parametrize(
     ("mine", "theirs"),
     [
-        (release(5, 5), release(5, 5)),
-        (release(6, 5), release(5, 5)),  # an upgrade in progress
-        (release(6, 6), release(6, 5)),  # one has not applied the switch yet
-        (release(6, UNDECIDED), release(5, 5)),  # a new member
-        (release(7, 6), release(6, 5)),  # the other member's log lags, not its release
-        (release(6, UNDECIDED), release(5, UNDECIDED)),  # a new cluster
+        (release(95, 95), release(95, 95)),
+        (release(96, 95), release(95, 95)),  # an upgrade in progress
+        (release(96, 96), release(96, 95)),  # one has not applied the switch yet
+        (release(96, UNDECIDED), release(95, 95)),  # a new member
+        (release(97, 96), release(96, 95)),  # the other member's log lags, not its release
+        (release(96, UNDECIDED), release(95, UNDECIDED)),  # a new cluster
     ],
 )
 def test_adjacent_releases_are_compatible(mine: SupportedVersions, theirs: SupportedVersions) -> None:
@@ -42,19 +42,19 @@ def test_adjacent_releases_are_compatible(mine: SupportedVersions, theirs: Suppo
     ("a", "b", "reason"),
     [
         (
-            release(6, 6),
-            release(5, 5),
-            "data format 6, but the release on b supports format 4 to 5: install a release there",
+            release(96, 96),
+            release(95, 95),
+            "data format 96, but the release on b supports format 94 to 95: install a release there",
         ),
         (
-            release(7, UNDECIDED),
-            release(5, 5),
-            "uses data format 5, but the release on a supports format 6 to 7: upgrade",
+            release(97, UNDECIDED),
+            release(95, 95),
+            "uses data format 95, but the release on a supports format 96 to 97: upgrade",
         ),
-        (release(7, UNDECIDED), release(5, UNDECIDED), "format 6 to 7.* 4 to 5: upgrade b"),
+        (release(97, UNDECIDED), release(95, UNDECIDED), "format 96 to 97.* 94 to 95: upgrade b"),
         (
-            SupportedVersions(2, 3, 5, 5, 5),
-            SupportedVersions(1, 1, 5, 5, 5),
+            SupportedVersions(2, 3, 95, 95, 95),
+            SupportedVersions(1, 1, 95, 95, 95),
             "a supports peer protocol 2 to 3, but b supports 1: upgrade b",
         ),
     ],
@@ -67,6 +67,15 @@ def test_both_sides_report_which_member_must_be_upgraded(
     assert re.search(reason, find_incompatibility("a", a, "b", b) or "")
     upgraded = "b" if "upgrade b" in reason or "of b" in reason else "a"
     assert upgraded in (find_incompatibility("b", b, "a", a) or "")
+
+
+def test_release_without_the_oldest_served_format_is_rejected() -> None:
+    old = SERVED_FORMAT_MIN - 1
+    mine = local_versions(old)
+    previous = msgspec.structs.replace(mine, format_max=SERVED_FORMAT_MIN)
+    older = msgspec.structs.replace(mine, format_max=old)
+    assert find_incompatibility("a", mine, "b", previous) is None
+    assert "b runs a release that is too old" in (find_incompatibility("a", mine, "b", older) or "")
 
 
 def test_handshake_of_a_newer_release_is_decoded() -> None:

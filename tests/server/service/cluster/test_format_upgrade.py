@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 
 from raftfs import limits
-from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN, UNDECIDED
 from raftfs.errors import DataTooNew, Unavailable, UpgradeUnfinished
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.format_upgrade import FormatUpgrader, choose_next_format
@@ -20,7 +20,7 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import MakeDirectory
 from raftfs.server.state.reads.position import read_cluster_identity, read_timeline_id_at
 from tests.fault_injection.in_memory.fakes import FakeTransport
-from tests.support.three_services import FakeCluster
+from tests.support.three_services import FakeCluster, fake_cluster
 
 
 def supports(newest: int) -> NodeStatus:
@@ -31,11 +31,11 @@ def supports(newest: int) -> NodeStatus:
 @pytest.mark.parametrize(
     ("members", "version"),
     [
-        ([supports(6), supports(6), supports(6)], 6),
-        ([supports(6), supports(6), supports(5)], None),
-        ([supports(6), supports(6), None], None),
-        ([supports(5), supports(5), supports(5)], None),
-        ([supports(6)], 6),
+        ([supports(96), supports(96), supports(96)], 96),
+        ([supports(96), supports(96), supports(95)], None),
+        ([supports(96), supports(96), None], None),
+        ([supports(95), supports(95), supports(95)], None),
+        ([supports(96)], 96),
         ([], None),
     ],
 )
@@ -43,18 +43,18 @@ def supports(newest: int) -> NodeStatus:
 def test_format_upgrade_requires_every_member(
     members: list[NodeStatus | None], version: int | None, wait_for_all: bool
 ) -> None:
-    assert choose_next_format(5, members, wait_for_all=wait_for_all) == version
+    assert choose_next_format(95, members, wait_for_all=wait_for_all) == version
 
 
 @pytest.mark.parametrize(
     ("members", "wait_for_all", "version"),
     [
-        ([supports(6), supports(6), supports(6)], True, 6),
-        ([supports(6), supports(5), supports(6)], True, 5),
-        ([supports(6), supports(6), None], True, None),
-        ([supports(6), supports(6), None], False, 6),
-        ([supports(6), supports(5), None], False, 5),
-        ([supports(7), supports(5), supports(6)], False, None),  # no format is common to all
+        ([supports(96), supports(96), supports(96)], True, 96),
+        ([supports(96), supports(95), supports(96)], True, 95),
+        ([supports(96), supports(96), None], True, None),
+        ([supports(96), supports(96), None], False, 96),
+        ([supports(96), supports(95), None], False, 95),
+        ([supports(97), supports(95), supports(96)], False, None),  # no format is common to all
     ],
 )
 def test_new_cluster_starts_with_the_newest_format_that_all_members_support(
@@ -130,6 +130,22 @@ async def test_clusters_created_at_the_same_instant_have_different_identities(tm
             )
     (one,), (other,) = found
     assert set(one).isdisjoint(other)
+
+
+async def test_old_format_rejects_commands_until_a_majority_has_switched(tmp_path: Path) -> None:
+    old = SERVED_FORMAT_MIN - 1
+    async with fake_cluster(tmp_path, version=old) as trio:
+        with pytest.raises(Unavailable, match=f"has data format {old}") as refused:
+            await trio.leader.proposer.propose(MakeDirectory("/early"))
+        assert (refused.value.outcome, trio.log.entries) == ("not_applied", [])
+
+        trio.network.down.add("n3")
+        await trio.leader.format_switcher.run_round(old)
+        assert active_formats(trio) == [SERVED_FORMAT_MIN, SERVED_FORMAT_MIN, old]
+        await trio.leader.proposer.propose(MakeDirectory("/late"))
+
+        await trio.leader.format_switcher.run_round(SERVED_FORMAT_MIN)
+        assert active_formats(trio)[0] == SERVED_FORMAT_MIN, "the absent member may still run the previous release"
 
 
 async def test_only_the_leader_queries_the_supported_formats(tmp_path: Path) -> None:

@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     Append,
     CommitFile,
     Copy,
+    Envelope,
     Forget,
     Remove,
     Rename,
@@ -28,8 +29,8 @@ from raftfs.server.state.commands import (
     SetSettings,
     SnapshotCreate,
     SnapshotDelete,
-    SwitchFormat,
     UploadAbort,
+    encode,
 )
 from raftfs.server.state.reads.contents import find_compactable_inline_bytes
 from raftfs.server.state.reads.entries import open_version, stat_path
@@ -352,14 +353,16 @@ async def test_erasure_does_nothing_if_no_version_was_forgotten(three: FakeClust
     assert not list(three.folder.glob("*/wiped"))
 
 
-@pytest.mark.parametrize("is_deleted", [False, True])
-async def test_versions_forgotten_in_format_4_are_erased_after_the_upgrade(tmp_path: Path, is_deleted: bool) -> None:
+async def test_versions_forgotten_in_format_4_are_erased_after_the_upgrade(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, version=4) as three:
-        await forget(three, *await replaced(2000)(three))
-        if is_deleted:
-            await run_erasure_rounds(three)
+        for command in (
+            CommitFile("/f", 2000, data=SECRET.ljust(2000)),
+            CommitFile("/f", 2000, data=b"ask Kim".ljust(2000)),
+            Forget("/f", [1]),
+        ):
+            three.log.append("n1", encode(Envelope(command, three.clock.wall_ms())))
         assert files_containing(SECRET, three.folder)
-        await three.leader.proposer.propose(SwitchFormat(4, 5))
+        await three.leader.format_switcher.run_round(4)
         await run_erasure_rounds(three)
         assert (files_containing(SECRET, three.folder), await pending_erasures(three)) == ([], {})
 

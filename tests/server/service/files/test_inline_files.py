@@ -1,33 +1,16 @@
-"""Since format 8, the log carries a file of up to 65,535 bytes."""
+"""The log carries a file of up to 65,535 bytes."""
 
 import os
-from pathlib import Path
 
-import pytest
-
-from raftfs import errors, limits
+from raftfs import limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.slices import Slice
-from raftfs.server.state.commands import Append, ChunkRef, CommitFile, SwitchFormat
+from raftfs.server.state.commands import Append, ChunkRef, CommitFile
 from raftfs.server.state.reads.exports import export_subtree
-from tests.support.three_services import FakeCluster, fake_cluster
+from tests.support.three_services import FakeCluster
 
 DATA = os.urandom(limits.INLINE_FILE_BYTES_MAX)
-
-
-async def test_the_limit_rises_with_the_format_and_a_retry_is_recognized_across_the_switch(tmp_path: Path) -> None:
-    keyed = WriteOptions(key="k")
-    async with fake_cluster(tmp_path, version=7) as three:
-        with pytest.raises(errors.InvalidRequest):
-            await three.leader.proposer.propose(CommitFile("/f", len(DATA), data=DATA))
-        await three.put("/old", DATA, write=keyed)
-
-        await three.leader.proposer.propose(SwitchFormat(7, 8))
-        assert (await three.commit("/old", DATA, write=keyed)).replayed
-        await three.put("/new", DATA[::-1])
-        assert three.digests("n1") == {hash_chunk(DATA)}
-        assert await three.read("n2", "/new") == DATA[::-1]
 
 
 async def test_an_export_shows_it_as_a_chunk_which_a_standby_in_any_format_accepts(three: FakeCluster) -> None:

@@ -20,8 +20,6 @@ from raftfs.server.state.commands import (
     Grant,
     SetPlacement,
     SetQuota,
-    UploadBegin,
-    UploadChunk,
     decode_envelope,
 )
 from tests.support.three_services import FakeCluster, fake_cluster, until
@@ -42,12 +40,6 @@ async def test_it_takes_one_log_entry_and_no_read_barrier(three: FakeCluster, si
     assert (logged(three), three.log.barriers) == ([CommitChunk], 0)
     assert [await three.read(member, "/f") for member in three.names] == [data] * 3
     assert three.leader.chunk_sender.memory.used == 0
-
-
-async def test_an_older_format_uses_an_upload(tmp_path: Path) -> None:
-    async with fake_cluster(tmp_path, version=4) as three:
-        await three.put("/f", DATA)
-        assert logged(three) == [UploadBegin, UploadChunk, CommitFile]
 
 
 async def test_a_retry_returns_the_first_result_even_from_a_leader_that_lags(three: FakeCluster) -> None:

@@ -20,10 +20,10 @@ from tests.support.three_services import fake_cluster
 STEPS_TO_DETECT_MAX = 10_000
 
 
-@pytest.mark.parametrize(("data_format", "steps"), [(5, 300), (6, 300), pytest.param(6, 5000, marks=pytest.mark.deep)])
-async def test_only_garbage_is_deleted_and_all_of_it(tmp_path: Path, data_format: int, steps: int) -> None:
-    async with fake_cluster(tmp_path, 1, version=data_format) as single:
-        history = History(single, choose_seed() + data_format)
+@pytest.mark.parametrize("steps", [300, pytest.param(5000, marks=pytest.mark.deep)])
+async def test_only_garbage_is_deleted_and_all_of_it(tmp_path: Path, steps: int) -> None:
+    async with fake_cluster(tmp_path, 1) as single:
+        history = History(single, choose_seed())
         await history.run(steps)
         assert history.deletions > 0
 

@@ -125,13 +125,6 @@ async def test_draining_witness_is_not_accepted_as_the_witness_again(three: Fake
     assert await put_large(three, "/during") == ["n1", "n3"]
 
 
-async def test_witness_requires_format_5(tmp_path: Path) -> None:
-    async with fake_cluster(tmp_path, version=4) as old:
-        with pytest.raises(errors.UpgradeUnfinished):
-            await old.leader.placement_control.report(PlacementChange(2, witness="n3"))
-        await place(old, copies=2, witness="")
-
-
 def test_witness_is_not_needed_while_another_data_node_can_stand_in() -> None:
     table, members = Placement(1, 2, [["a", "b"]] * 256, witness="w"), Configuration.from_ids(["a", "b", "c", "w"])
     digests = [bytes([0, number]) for number in range(4)]
