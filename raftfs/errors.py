@@ -411,8 +411,3 @@ def without_operation_index(message: str) -> str:
 def is_directory_missing(error: RaftfsError) -> bool:
     """Return True if a request failed because a directory that it needs, such as a new file's parent, is missing."""
     return "there is no directory" in error.detail
-
-
-def names_argument(error: InvalidRequest, name: str) -> bool:
-    """Return True if the error may concern this parameter or field. A server names each one that it does not know."""
-    return name in error.detail

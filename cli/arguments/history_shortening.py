@@ -10,7 +10,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.amounts import OnBareM, accept_minutes, format_duration
 from raftfs.common.wording import plural
-from raftfs.errors import Forbidden, NotFound, UpgradeUnfinished
+from raftfs.errors import Forbidden, NotFound
 from raftfs_cli.arguments.history_limits import HistoryLimits, with_limits
 from raftfs_cli.terminal.history_policy import describe_policy
 lazy from raftfs.client import AsyncClient
@@ -54,7 +54,7 @@ async def find_drastic_rules(client: AsyncClient, path: str, rules: Sequence[Lif
     settings = await client.admin.cluster.settings()
     present: dict[str, LifecycleRule] = {}
     policy = None
-    with suppress(NotFound, UpgradeUnfinished):  # a new directory or cluster has no rules
+    with suppress(NotFound):  # a new directory has no rules
         present = {rule.id: rule for rule in (await client.admin.lifecycle.show(path)).rules if rule.enabled}
         policy = (await client.admin.history_policies.show(path)).policy
     age_s: float = settings.history_age_s
@@ -79,7 +79,7 @@ async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimi
     """Return a warning if the history policy of a directory keeps less with these limits, or after its removal."""
     try:
         present = await client.admin.history_policies.show(path)
-    except NotFound, UpgradeUnfinished:  # a new directory or cluster has no policy
+    except NotFound:  # a new directory has no policy
         return []
     old = present.policy
     if old is None:

@@ -11,7 +11,6 @@ from raftfs.common.net.tokens import digest_of
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.redaction import redact
 from raftfs.models import TokenEntry, TokenList
-from raftfs_cli.provisioning import legacy
 from raftfs_cli.provisioning.apply_file import (
     AccessPolicySpec,
     ApplyFile,
@@ -60,14 +59,14 @@ class CredentialReconciler:
         secret = redact(await _unless_missing(self._client.admin.tokens.s3_secret(spec.id)))  # an expired key has none
         other_differences = _compare_limits(found, spec)
         if secret not in (None, spec.secret) and not any(other_differences.values()):
-            await self._rotate_key(spec, write)
+            await self._rotate_key(spec)
         else:
             await self._replace_if_different(spec.id, {"secret": secret != spec.secret, **other_differences}, write)
 
-    async def _rotate_key(self, spec: KeySpec, replace: _Write) -> None:
+    async def _rotate_key(self, spec: KeySpec) -> None:
         """Change only the secret."""
         accounts = await self._undeclared_accounts(spec.id)
-        write = partial(legacy.rotate_or_replace, self._client, spec.id, spec.secret, accounts, replace)
+        write = partial(self._client.admin.tokens.rotate, spec.id, spec.secret)
         # If the old secret was stolen, one of them may be the thief's.
         note = f" (keeps the service accounts {accounts})" if accounts else ""
         await self._change(f"change secret{note}", write)

@@ -19,7 +19,6 @@ from raftfs.models.buckets import is_new_bucket_name
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
-from raftfs_cli.provisioning.legacy import create_bucket_or_directory, set_bucket_setting
 from raftfs_cli.terminal.history_policy import describe_policy
 from raftfs_cli.terminal.public_access import reporting_activation
 
@@ -120,8 +119,7 @@ class Reconciler:
         if await self._find(spec) is not None:
             return
         if spec.is_bucket:
-            create = partial(self._create_bucket, spec)
-            await self._change("create directory", partial(create_bucket_or_directory, self._client, spec.path, create))
+            await self._change("create directory", partial(self._create_bucket, spec))
         else:
             await self._change("create directory", partial(self._client.mkdir, spec.path, parents=True))
 
@@ -149,7 +147,7 @@ class Reconciler:
         if not wanted and await self._client.admin.retention.show(spec.path) is not None:
             raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
         status = "Enabled" if wanted else "Suspended"
-        write = partial(set_bucket_setting, self._client, spec.path, "versioning", status)
+        write = partial(self._client.buckets.set, spec.path, versioning=status)
         await self._change("enable versioning" if wanted else "suspend versioning", write)
 
     async def _apply_object_lock(self, spec: DirectorySpec) -> None:
@@ -190,7 +188,7 @@ class Reconciler:
                     continue
             action = f"{'remove' if wanted is None else 'set'} {_SETTING_LABELS.get(name, name)}"
             async with reporting_activation(self._client, spec.path, () if self._dry_run else [name]):
-                await self._change(action, partial(set_bucket_setting, self._client, spec.path, name, wanted))
+                await self._change(action, partial(self._client.buckets.set, spec.path, **{name: wanted}))
 
     async def _apply_quota(self, spec: DirectorySpec) -> None:
         given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)
@@ -247,7 +245,7 @@ class Reconciler:
             return
         name, _, key = path[1:].partition("/")
         readable = []
-        with suppress(errors.NotFound, errors.UpgradeUnfinished):
+        with suppress(errors.NotFound):
             if not (await self._client.buckets.show(name)).is_public:  # its public access block suspends them
                 return
         if any(one.policy for one in above):

@@ -53,7 +53,7 @@ async def check_certificates(
 
 
 async def _fetch_s3_url(connect: Callable[[str], AsyncClient], member_url: str) -> str | None:
-    with suppress(RaftfsError):  # an older release, or an outage that the diagnosis reports
+    with suppress(RaftfsError):  # the diagnosis reports an outage
         async with connect(member_url) as member:
             address = await member._fetch_json(Request("GET", "/v1/cluster/s3"), S3Address)
             return address.url

@@ -1,6 +1,5 @@
 """Determines from the cluster status whether all members have erased the data of permanently deleted versions."""
 
-from raftfs.errors import UpgradeUnfinished
 from raftfs.models import ClusterStatus
 
 
@@ -13,14 +12,8 @@ class ErasureTracker:
         self._reader_lines: dict[tuple[str, str], str] = {}  # as first seen, so that a growing age is no news
 
     def describe_pending_members(self, status: ClusterStatus) -> list[str]:
-        """Return a line for each member that is still erasing, and for each reader that it waits for. Raises
-        UpgradeUnfinished if the cluster cannot erase."""
+        """Return a line for each member that is still erasing, and for each reader that it waits for."""
         members = status.members
-        if status.format and all(member.erased_index is None for member in members):
-            raise UpgradeUnfinished(
-                f"the cluster uses data format {status.format}, which does not erase permanently deleted "
-                "versions: finish upgrading all members, and erasure will start automatically"
-            )
         if self._target_index is None and all(member.reachable for member in members):
             self._target_index = max(member.applied_index or 0 for member in members)
         if self._target_index is None:

@@ -10,14 +10,12 @@ full-sized packets.
 import asyncio
 import os
 import secrets
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Final
 
 from raftfs import errors, limits
-from raftfs.client import legacy
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -41,8 +39,8 @@ _LARGE_SIZE: Final = human_bytes(limits.DOCTOR_TRANSFER_BYTES)
 
 _CREDENTIAL_LIMITS: Final = (errors.Forbidden, errors.QuotaExceeded, errors.TooManyRequests)
 """The check is not permitted, which says nothing about the cluster's health."""
-_MISSING_PATH: Final = (errors.NotFound, errors.NotADirectory, errors.RangeNotSatisfiable)
-"""The directory of a grant does not exist, or a file that an older server should send has just changed."""
+_MISSING_PATH: Final = (errors.NotFound, errors.NotADirectory)
+"""The directory of a grant does not exist."""
 _DATA_DID_NOT_ARRIVE: Final = (TimeoutError, errors.ChunkUnavailable)
 
 _CANNOT_STORE: Final = ProblemTemplate(
@@ -76,8 +74,8 @@ class _NotChecked(Exception):
 class TransferCheck:
     """The result, which is filled in as the check proceeds.
 
-    ``not_checked`` does not fail the diagnosis. It is only for a check that these credentials or an older release
-    cannot make, or whose obstacle is reported as a problem. A check that cannot finish is a problem.
+    ``not_checked`` does not fail the diagnosis. It is only for a check that these credentials cannot make, or
+    whose obstacle is reported as a problem. A check that cannot finish is a problem.
     """
 
     served_by: list[str] = field(default_factory=list)  # member IDs, and the URLs of other endpoints
@@ -113,7 +111,7 @@ class _Checker:
             path = paths.join(_find_writable_directory(grants), f".raftfs-doctor-{secrets.token_hex(8)}")
             await self._write_and_read(path, os.urandom(_SMALL_BYTES))
             self._is_small = False
-            await self._check_large_transfer(path, grants)
+            await self._write_and_read(path, os.urandom(limits.DOCTOR_TRANSFER_BYTES))  # cannot be deduplicated
         except (_NotChecked, *_CREDENTIAL_LIMITS, *_MISSING_PATH) as reason:
             self.result.not_checked.append(str(reason))
         except (errors.RaftfsError, TimeoutError) as error:
@@ -138,21 +136,12 @@ class _Checker:
         if any(finding.severity == "critical" and finding.about != "config" for finding in findings):
             raise _NotChecked("the cluster has critical problems")
 
-    async def _check_large_transfer(self, path: str, grants: Sequence[Grant]) -> None:
-        data = os.urandom(limits.DOCTOR_TRANSFER_BYTES)  # cannot be deduplicated or compressed
-        older = await self._write_and_read(path, data)
-        if older:
-            check = legacy.FileTransferCheck(
-                self._client, self._diagnosis, self.result.problems, self.result.not_checked
+    async def _write_and_read(self, path: str, data: bytes) -> None:
+        async with self._uncommitted_upload(path, data) as upload:
+            request = Request("GET", f"/v1/uploads/{upload}", query={"path": path})
+            await asyncio.gather(
+                *(self._download_from(name, url, request, data) for name, url in self._servers.items())
             )
-            async with asyncio.timeout(2 * _LARGE_S_MAX):
-                await check.run(sorted(older), partial(self._download_from_all, older), path, grants, data)
-
-    async def _write_and_read(self, path: str, data: bytes) -> dict[str, str]:
-        """Return the servers that cannot serve an upload, because their release is too old."""
-        async with self._uncommitted_upload(path, data) as name:
-            request = Request("GET", f"/v1/uploads/{name}", query={"path": path})
-            return await self._download_from_all(dict(self._servers), request, data)
 
     @asynccontextmanager
     async def _uncommitted_upload(self, path: str, data: bytes) -> AsyncIterator[str]:
@@ -178,28 +167,17 @@ class _Checker:
             if (deletion := uploads.discard()) is not None:
                 await deletion
 
-    async def _download_from_all(
-        self, servers: Mapping[str, str], request: Request, expected: bytes | None
-    ) -> dict[str, str]:
-        """Record each server's outcome, and return the servers that do not know the request."""
-        older = {}
-
-        async def check(name: str, url: str) -> None:
-            try:
-                async with self._connect(url) as client, asyncio.timeout(self._limit_s):
-                    await _download(client, replace(request, is_transfer=True), expected)
-            except (errors.RaftfsError, TimeoutError) as error:
-                if isinstance(error, errors.MethodNotAllowed):
-                    older[name] = url
-                else:
-                    del self._servers[name]
-                    self._record_failed_download(name, error)
-            else:
-                if not self._is_small:
-                    self.result.served_by.append(name)
-
-        await asyncio.gather(*(check(name, url) for name, url in servers.items()))
-        return older
+    async def _download_from(self, name: str, url: str, request: Request, expected: bytes) -> None:
+        """Record the outcome for one server."""
+        try:
+            async with self._connect(url) as client, asyncio.timeout(self._limit_s):
+                await _download(client, replace(request, is_transfer=True), expected)
+        except (errors.RaftfsError, TimeoutError) as error:
+            del self._servers[name]
+            self._record_failed_download(name, error)
+        else:
+            if not self._is_small:
+                self.result.served_by.append(name)
 
     def _describe_failed_upload(self, error: errors.RaftfsError | TimeoutError) -> HealthProblem:
         reason = self._explain(error)
@@ -255,7 +233,7 @@ def _find_writable_directory(grants: Sequence[Grant]) -> str:
     raise _NotChecked("these credentials may not both write and read in any directory")
 
 
-async def _download(client: AsyncClient, request: Request, expected: bytes | None) -> None:
+async def _download(client: AsyncClient, request: Request, expected: bytes) -> None:
     """Read a whole response without resuming it, which would hide a server that breaks off every large one."""
     for attempts_left in reversed(range(limits.DOCTOR_LOOKS_MAX)):
         response = await client._transport.send(request, _return_response)
@@ -275,7 +253,7 @@ async def _download(client: AsyncClient, request: Request, expected: bytes | Non
             raise errors.Unavailable(f"the download broke off after {len(body)} bytes") from None
         finally:
             response.close()
-        if expected is not None and body != expected:
+        if body != expected:
             raise errors.BadAnswer(f"it returned {len(body)} bytes that differ from the {len(expected)} bytes written")
         return
 

@@ -7,7 +7,7 @@ from typing import Final
 from raftfs import limits
 from raftfs.diagnosis.queries import ClusterQueries
 from raftfs.diagnosis.results import Diagnosis, HealthProblem, MemberProbe, ProblemTemplate
-from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
+from raftfs.errors import Forbidden, RaftfsError
 from raftfs.models import DiskReport, NodeReport
 from raftfs.models.monitoring import MemberUsage
 
@@ -81,8 +81,6 @@ def explain_unknown_usage(error: RaftfsError) -> str:
     reason = error.detail
     if isinstance(error, Forbidden):
         reason = "it is shown only to administrators of the whole tree"
-    elif isinstance(error, NoSuchRoute):
-        reason = "the responding node or frontend runs a release before 0.4.0"
     return f"the usage of the disks is unknown: {reason}"
 
 

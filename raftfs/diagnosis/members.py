@@ -6,7 +6,6 @@ from typing import Final
 
 from raftfs.common.wording import plural
 from raftfs.diagnosis.advice import MTU_ADVICE
-from raftfs.diagnosis.legacy import lacks_only_new_chunks
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.models import ClusterStatus
 
@@ -94,7 +93,7 @@ def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
 
-def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
+def find_member_problems(best: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report the problems of individual members that appear in ``best``, the most authoritative cluster status."""
     responding, unheard = {view.id for view in probes if view.status is not None}, _members_unable_to_reach(probes)
     for member in best.members:
@@ -134,7 +133,7 @@ def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: i
             yield _CORRUPT_FILES.make_problem(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
             )
-        if member.under_replicated_chunks and not lacks_only_new_chunks(member, goal):
+        if member.under_replicated_chunks:
             yield _MISSING_CHUNKS.make_problem(
                 member.id,
                 f"is missing {plural(member.under_replicated_chunks, 'chunk')}, so some data is under-replicated",

@@ -8,7 +8,6 @@ from datetime import timedelta
 from typing import Final
 
 from raftfs import limits
-from raftfs.compatibility.formats import Since
 from raftfs.diagnosis.agreement import (
     find_clock_skew,
     find_data_format_problems,
@@ -78,7 +77,7 @@ async def diagnose_cluster(
     """
     start, goal, attempts = time.monotonic(), None, 0
     while True:
-        found, applied = await _diagnose_once(queries, goal, extra)
+        found, applied = await _diagnose_once(queries, extra)
         goal, attempts = applied if goal is None else goal, attempts + 1
         transient, elapsed_s = {one.about for one in found.findings} & _TRANSIENT_KINDS, time.monotonic() - start
         if _has_unchecked_chunks(found, goal):  # no finding, but they may turn out to be missing
@@ -94,10 +93,8 @@ def _has_unchecked_chunks(found: Diagnosis, goal: int) -> bool:
     return any(member.unchecked_chunks and (member.complete_index or 0) < goal for member in members)
 
 
-async def _diagnose_once(
-    queries: ClusterQueries, goal: int | None, extra: Sequence[HealthProblem]
-) -> tuple[Diagnosis, int]:
-    """Return a diagnosis and the highest applied log index. Only chunks up to the log index ``goal`` are required."""
+async def _diagnose_once(queries: ClusterQueries, extra: Sequence[HealthProblem]) -> tuple[Diagnosis, int]:
+    """Return a diagnosis and the highest applied log index."""
     first = await queries.status()
     probes = await probe_members(queries, first.members)
     endpoints = await find_unresponsive_endpoints(queries)
@@ -110,11 +107,10 @@ async def _diagnose_once(
             lifecycles = await queries.lifecycles()
             findings += find_overdue_lifecycle_rules(lifecycles)
             findings += await find_paused_lifecycle_rules(queries, lifecycles)
-        if (first.format or 0) >= Since.KEPT_VERSIONS:
-            with record_failure(failed_checks, "cluster", "the buckets and history policies"):
-                findings += await find_bucket_problems(queries)
-                findings += await find_orphaned_policies(queries)
-    findings += find_problems(first, probes, goal)
+        with record_failure(failed_checks, "cluster", "the buckets and history policies"):
+            findings += await find_bucket_problems(queries)
+            findings += await find_orphaned_policies(queries)
+    findings += find_problems(first, probes)
     findings += await find_sign_in_problems(queries, probes, failed_checks, has_quorum=first.quorum)
     if not any(finding.about in _OUTAGE_KINDS for finding in findings):
         findings += failed_checks
@@ -123,9 +119,8 @@ async def _diagnose_once(
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
 
 
-def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | None = None) -> list[HealthProblem]:
-    """Return the problems that the probes reveal. ``first`` is the status from the first server queried. ``goal`` is
-    the log index up to which members must have every chunk; None means all currently referenced chunks."""
+def find_problems(first: ClusterStatus, probes: list[MemberProbe]) -> list[HealthProblem]:
+    """Return the problems that the probes reveal. ``first`` is the status from the first server queried."""
     if outdated := list(check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
     findings = [
@@ -137,7 +132,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     ]
     best = _most_authoritative_status(first, probes)
     findings += [
-        *find_member_problems(best, probes, goal),
+        *find_member_problems(best, probes),
         *find_storage_faults(probes),
         *find_cloned_members(probes),
         *find_state_divergence(probes),

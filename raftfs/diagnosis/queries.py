@@ -14,7 +14,7 @@ from raftfs import limits
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
-from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError, UpgradeUnfinished
+from raftfs.errors import Forbidden, RaftfsError
 from raftfs.models import ClusterStatus, Member
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
@@ -67,8 +67,8 @@ def record_failure(failed_checks: list[HealthProblem], where: str, subject: str)
     """Add a problem if the check of ``subject`` in the ``with`` block fails: it must not pass for a healthy result."""
     try:
         yield
-    except Forbidden, NoSuchRoute, UpgradeUnfinished:
-        pass  # the check does not apply to this token, or to an older release
+    except Forbidden:
+        pass  # the check does not apply to this token
     except RaftfsError as error:
         failed_checks.append(_CHECK_FAILED.make_problem(where, f"cannot check {subject}: {error.detail}"))
 

@@ -1,8 +1,7 @@
 """Resolves the renames and copies of a transaction whose target ends with a slash.
 
 A file goes into that directory and keeps its name, while a directory gets the target's name. The log has only
-normalized paths, so the type of the source is looked up first, and becomes a precondition of the transaction. Nodes do
-this for their routes. So does the client, because nodes up to release 0.6.0 ignore the slash.
+normalized paths, so the type of the source is looked up first, and becomes a precondition of the transaction.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -42,8 +42,6 @@ def test_message_without_an_index_is_unchanged(message: str) -> None:
     assert errors.without_operation_index(message) == message
 
 
-async def test_unknown_argument_is_named(fs: AsyncClient) -> None:
-    with pytest.raises(errors.InvalidRequest) as caught:
-        await fs._transport.send(Request("GET", "/v1/cluster/settings", query={"witness": "n3"}), read_response)
-    assert errors.names_argument(caught.value, "witness")
-    assert not errors.names_argument(caught.value, "copies")
+async def test_unknown_route_suggests_an_older_server(fs: AsyncClient) -> None:
+    with pytest.raises(errors.NoSuchRoute, match="may run an older release"):
+        await fs._transport.send(Request("GET", "/v1/future"), read_response)

@@ -18,7 +18,6 @@ from raftfs_cli.commands.admin import personal_keys
 from raftfs_cli.commands.admin.credentials import grants_text, parse_expiry, reserving_secret_file
 from raftfs_cli.terminal import output
 lazy from raftfs.client import AsyncClient
-lazy from raftfs.client.legacy import revoke_token_and_its_shares
 lazy from raftfs.common.net.tokens import digest_of, read_or_create_token, read_secret_file
 lazy from raftfs.models import ShareEntry, TokenEntry, Whoami
 lazy from raftfs.models.sign_in import Binding
@@ -425,7 +424,7 @@ async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareE
 
 
 async def _revoke_token(name: str, with_shares: bool, client: AsyncClient) -> None:
-    await (revoke_token_and_its_shares(client, name) if with_shares else client.admin.tokens.revoke(name))
+    await client.admin.tokens.revoke(name, shares=with_shares)
 
 
 def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:

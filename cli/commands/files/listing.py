@@ -21,7 +21,6 @@ from raftfs_cli.terminal.object_lock import describe_lock
 from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.public_access import PublicTally, describe_entry
 lazy from raftfs.client import AsyncClient
-lazy from raftfs.client.api import legacy
 lazy from raftfs.client.api.listing import iter_pages
 lazy from raftfs.client.api.omissions import Omissions
 lazy from raftfs.client.api.versions import locate
@@ -420,7 +419,7 @@ async def _search_by_name(
 async def _search_public(
     client: AsyncClient, top: str, name: str | None, omissions: Omissions
 ) -> AsyncIterator[EntryList | PublicEntryList]:
-    """Like ``_search_by_name``, with the entries' sources of public access where the servers can tell them."""
+    """Like ``_search_by_name``, with the entries' sources of public access, except in the past."""
     options = connection.read_option_kwargs()
     if not _reads_the_past(options):
         try:
@@ -428,13 +427,10 @@ async def _search_public(
             async for public_page in client.shares._public_pages(top, pattern, **_freshness(options)):
                 yield public_page
             return
-        except legacy.NO_PUBLIC_SOURCES:
-            output.say("raftfs: the servers are too old to check shares and policies: see `raftfs share list`")
         except NotADirectory:
             access = await client.shares._explain(top, **_freshness(options))
-            sources = [] if access is None else access.sources
             async for page in _search_by_name(client, top, name, omissions):
-                entries = [PublicEntry(**entry.model_dump(), public_sources=sources) for entry in page.entries]
+                entries = [PublicEntry(**entry.model_dump(), public_sources=access.sources) for entry in page.entries]
                 yield PublicEntryList(entries=entries, next=None, revision=page.revision)
             return
     async for page in _search_by_name(client, top, name, omissions):

@@ -63,7 +63,7 @@ def empty(
     """Permanently delete the deleted files below a directory, with all their versions. This cannot be undone.
 
     Scripts must pass --yes. Exits with code 1 if object lock retains a file. Snapshots keep their files, and deleted
-    directories stay listed, without their files, until they expire. Requires data format 6.
+    directories stay listed, without their files, until they expire.
     """
     if not path:  # an unset shell variable must not select all files
         raise typer.BadParameter("the path must not be empty; for all deleted files, use /")

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
-from raftfs.client.api.admin.tokens import SIGN_IN_UPGRADE_ADVICE, parse_grants
-from raftfs.client.api.namespace import Namespace, advising_upgrade, call
+from raftfs.client.api.admin.tokens import parse_grants
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.client.http.request import Request, json_request
 from raftfs.common.net.addresses import in_the_clear
@@ -42,8 +42,6 @@ DEVICE_POLL_FAILURES_MAX: Final = 4  # consecutive ones, after which a client gi
 
 class Auth[C](Namespace[C]):
     """The client's own identity: signing in and out, and personal and temporary keys."""
-
-    _upgrade_advice = SIGN_IN_UPGRADE_ADVICE
 
     @call
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
@@ -192,14 +190,13 @@ class Auth[C](Namespace[C]):
         """Create a short-lived S3 key that acts as your token, and ends with it at the latest. ``grants`` restrict the
         key to those of your current permissions that they include.
 
-        Raises Forbidden for a session, temporary key or service account, InvalidRequest for a root token or if you have
-        too many temporary keys, and UpgradeUnfinished.
+        Raises Forbidden for a session, temporary key or service account, and InvalidRequest for a root token or if you
+        have too many temporary keys.
         """
         secret = make_s3_secret()
         body = build_model(TemporaryKeyRequest, s3_secret=secret, expires_s=expires_s, grants=_parse(grants))
         request = json_request("POST", "/v1/temporary-keys", body, timeout)
-        with advising_upgrade("temporary keys require data format 6: upgrade all members and frontends"):
-            created = await self._client._fetch_json(request, TokenEntry)
+        created = await self._client._fetch_json(request, TokenEntry)
         assert created.expires_ms is not None
         return TemporaryKey(name=created.name, secret=secret, expires_ms=created.expires_ms)
 

@@ -2,26 +2,18 @@
 
 import builtins
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import TypedDict, Unpack
 
 from raftfs import models
-from raftfs.client.api import legacy
 from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target, quote_path
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import read_response
 from raftfs.common import buckets as stored
 from raftfs.common.buckets import ObjectOwnership, VersioningStatus
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
-from raftfs.compatibility.formats import Since
-from raftfs.errors import InvalidRequest, UpgradeUnfinished
+from raftfs.errors import InvalidRequest
 from raftfs.models.validation import build_model
-
-_UPGRADE_ADVICE = (
-    "managing buckets and history policies requires a newer release of raftfs on all members and frontends"
-)
 
 # A TypedDict evaluates its annotations at once, which would import the models. An alias is evaluated on first use.
 type AnyCorsRule = models.buckets.CorsRule | stored.CorsRule
@@ -43,8 +35,6 @@ class BucketChanges(TypedDict, total=False):
 
 class Buckets[C](Namespace[C]):
     """The top-level directories as S3 buckets, with their settings."""
-
-    _upgrade_advice = _UPGRADE_ADVICE
 
     @call
     async def create(
@@ -69,10 +59,12 @@ class Buckets[C](Namespace[C]):
         """Return the buckets that you have permission to read, sorted by name. ``history_bytes``: also measure their
         histories, which can take seconds."""
         found = list[models.buckets.Bucket]()
+        measures = "true" if history_bytes else None
         cursor = None
         while True:
-            get_page = partial(self._get, "/v1/buckets", models.buckets.BucketList, timeout, cursor=cursor)
-            page = await (legacy.get_with_history_bytes(get_page) if history_bytes else get_page())
+            page = await self._get(
+                "/v1/buckets", models.buckets.BucketList, timeout, cursor=cursor, history_bytes=measures
+            )
             found += page.buckets
             if page.next is None:
                 return found
@@ -119,31 +111,21 @@ class Buckets[C](Namespace[C]):
     @call
     async def show_policy(self, bucket: str) -> str | None:
         """Return the JSON text of a bucket's S3 policy, if it has one."""
-        found = await self._get_if_supported(
-            Since.POLICIES, "bucket policies", named_target("policies", bucket), models.bucket_policy.PolicyEntry, None
-        )
-        return None if found is None else found.document
+        return (await self._get(named_target("policies", bucket), models.bucket_policy.PolicyEntry, None)).document
 
     @call
     async def set_policy(self, bucket: str, document: str | None) -> None:
         """Replace a bucket's S3 policy atomically. None deletes it, and revokes the public shares in the bucket, except
         its ACL. Raises NotFound, InvalidRequest."""
-        if document is not None:
-            request = json_request(
-                "PUT", named_target("policies", bucket), models.bucket_policy.PolicyRequest(document=document), None
-            )
-            await self._client._transport.send(request, read_response)
-            return
-        try:
-            await self._delete(named_target("policies", bucket), None)
-        except UpgradeUnfinished:
-            await legacy.require_format_below(self._client, Since.POLICIES, "bucket policies", None)
+        target = named_target("policies", bucket)
+        if document is None:
+            await self._delete(target, None)
+        else:
+            await self._send(json_request("PUT", target, models.bucket_policy.PolicyRequest(document=document), None))
 
 
 class HistoryPolicies[C](Namespace[C]):
     """History policies, which set how long a directory keeps old versions."""
-
-    _upgrade_advice = _UPGRADE_ADVICE
 
     @call
     async def show(self, path: StorePath, *, timeout: float | None = None) -> models.buckets.HistoryPolicyStatus:
@@ -157,16 +139,7 @@ class HistoryPolicies[C](Namespace[C]):
         found = list[models.buckets.HistoryPolicyStatus]()
         after = ""
         while True:
-            page = await self._get_if_supported(
-                Since.KEPT_VERSIONS,
-                "history policies",
-                "/v1/history-policies",
-                models.buckets.HistoryPolicyList,
-                timeout,
-                after=after,
-            )
-            if page is None:
-                return []
+            page = await self._get("/v1/history-policies", models.buckets.HistoryPolicyList, timeout, after=after)
             found += page.policies
             if page.next is None:
                 return found

@@ -8,7 +8,6 @@ from raftfs import limits, models
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.legacy import send_compositions
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
@@ -160,13 +159,9 @@ class ComposeMixin(BaseClientMixin):
             headers = encoding.condition_headers(None, lease=lease)
             if in_place:
                 headers[IN_PLACE] = "true"
-
-            async def send() -> Entry:
-                sent = json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers)
-                return await self._fetch_json(sent, Entry)
-
+            sent = json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers)
             with (
                 translate_if_absent_failure(if_absent, target),
                 adding_hints_to_errors(no_directory="pass parents=True to create it"),
             ):
-                return await send_compositions(self, [request], send)
+                return await self._fetch_json(sent, Entry)

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Literal, Unpack, overload
 
+from raftfs.client.api.directory_targets import repeat_if_source_changed
 from raftfs.client.api.file_objects.open_options import (
     OpenOptions,
     ReadOptions,
@@ -184,7 +185,7 @@ class FileOperationsMixin(ListingMixin):
         - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
         - ``checksum``: send a SHA-256 checksum for the server to verify. A local file is read twice for this.
         - ``in_place``: modify the file instead of replacing it. It keeps its ``file_id``, so programs that have it open
-          on a mount see the new content. This has no effect before data format 6.
+          on a mount see the new content.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
           Raises ObjectLockNotEnabled unless object lock is enabled for the path.
         - ``public``: let anyone read the new version without a token; see ``shares.set_public``.
@@ -344,7 +345,7 @@ class FileOperationsMixin(ListingMixin):
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         query |= encoding.object_lock_query_params(object_lock)
         if write is not None and write.acl:
-            query["acl"] = write.acl  # an older node would ignore a header, but rejects this
+            query["acl"] = write.acl
         request = Request(
             method, target, query=query, headers=headers, body=body, mutation=True, timeout_s=timeout, write=write
         )
@@ -526,7 +527,7 @@ class FileOperationsMixin(ListingMixin):
         arguments and errors are the same as for ``rename``.
         """
         options = {"replace": replace, "parents": parents, "if_match": if_match, "object_lock": object_lock}
-        options["public"] = public or None  # nodes of an older release reject the field
+        options["public"] = public or None
         return await self._rename_or_copy("/v1/copy", source, target, options, lease, timeout)
 
     async def _rename_or_copy(
@@ -545,11 +546,9 @@ class FileOperationsMixin(ListingMixin):
         with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT
         ):
-            if paths.has_trailing_slash(target):
-                from raftfs.client.api.directory_targets import rename_or_copy  # kept out of a client's start-up
-
-                return await rename_or_copy(self, route, move, headers, timeout)
-            return await self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
+            return await repeat_if_source_changed(
+                lambda: self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
+            )
 
     async def set_metadata(
         self,

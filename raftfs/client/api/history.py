@@ -2,13 +2,11 @@
 
 import dataclasses
 from collections.abc import Iterable, Mapping
-from functools import partial
 
 from raftfs import limits, models
-from raftfs.client.api import legacy
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.moments import find_revision_at
-from raftfs.client.api.namespace import Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import json_request
 from raftfs.client.time_parsing import Moment
@@ -16,15 +14,10 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
-    NoSuchRoute,
-    ObjectLocked,
     Pruned,
     RaftfsError,
-    UpgradeUnfinished,
 )
 from raftfs.models.validation import build_model
-
-_OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
 
 
 class History[C](Namespace[C]):
@@ -86,7 +79,7 @@ class History[C](Namespace[C]):
         - ``version_ids``: further versions and delete markers, by their S3 version IDs. Unknown IDs are ignored.
         - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
         - ``if_absent``: proceed only if nothing exists at ``path``; otherwise raise PreconditionFailed. A restored file
-          can have its earlier revision, so use this to delete the versions of a deleted file. Requires data format 6.
+          can have its earlier revision, so use this to delete the versions of a deleted file.
         - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
           ``admin:/``.
         - ``bypass_governance``: also delete versions that object lock retains in governance mode. If there are any,
@@ -107,15 +100,9 @@ class History[C](Namespace[C]):
             if_match=if_match,
             if_absent=if_absent or None,
             as_replicator=as_replicator or None,
+            bypass_governance=bypass_governance or None,
         )
         claim = condition_headers(None, lease=lease)
-        try:
-            return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
-        except ObjectLocked:
-            if not bypass_governance:
-                raise
-        # Sent only when needed: many S3 clients always ask for the bypass, which a cluster on format 4 rejects.
-        body.bypass_governance = True
         return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
 
     @call
@@ -152,8 +139,7 @@ class History[C](Namespace[C]):
         first = await self._first_revision(since, timeout)
         last = None if until is None else await self._revision_of(until, timeout)
         query = {"author": author, "since": first, "limit": limit, "until": last}
-        with advising_upgrade(_OLD_RELEASE):
-            page = await self._get("/v1/changes", models.undo.ChangeList, timeout, **query)
+        page = await self._get("/v1/changes", models.undo.ChangeList, timeout, **query)
         first = page.since
         last = page.next
         return page._continue_with(
@@ -188,8 +174,6 @@ class History[C](Namespace[C]):
         while True:
             try:
                 page = await self._write("POST", "/v1/undo", body, models.undo.UndoResult, timeout)
-            except NoSuchRoute:
-                raise UpgradeUnfinished(_OLD_RELEASE, outcome="not_applied") from None
             except RaftfsError as error:
                 if not dry_run and (body.cursor is not None or error.outcome != "not_applied"):
                     error.outcome = "unknown"
@@ -220,10 +204,7 @@ class History[C](Namespace[C]):
         because the store was recovered or restored to an earlier state or is a different store. A bookmark without a
         ``timeline`` detects this only while the store's revision is lower than the bookmark's.
         """
-        try:
-            return await self._get("/v1/bookmark", models.Bookmark, timeout, **since_query_params(after))
-        except NoSuchRoute:
-            return await legacy.current_bookmark(partial(self._client.revision, timeout=timeout), after)
+        return await self._get("/v1/bookmark", models.Bookmark, timeout, **since_query_params(after))
 
     async def _first_revision(self, since: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
         """A promoted or restored cluster has no revision for a time before it got its files, but has all its changes

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Final, Self
 
 from raftfs import limits, models
-from raftfs.client.api import legacy
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http.cancellation import clean_up
 from raftfs.client.http.encoding import quote_path
@@ -39,7 +38,7 @@ class LeaseWaiter:
         self._target = f"/v1/waiters{quote_path(name)}"
         self._query = {"waiter": make_key()}
         self._permit: asyncio.Task[bool] | None = None  # done once the server may hold this waiter's requests
-        self.has_queue = False  # whether it may be in a queue, which an old server does not have
+        self._may_be_queued = False
 
     async def __aenter__(self) -> Self:
         return self
@@ -47,7 +46,7 @@ class LeaseWaiter:
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         if self._permit is not None and not self._permit.cancel():
             self._transport.held_request_permits.release()
-        if error is None or not self.has_queue:
+        if error is None or not self._may_be_queued:
             return
         query = {"waiter": self._query["waiter"]}
         request = Request("DELETE", self._target, query=query, timeout_s=limits.LEASE_HOLD_S_MAX)
@@ -98,7 +97,7 @@ class LeaseWaiter:
             # The first request is never held, so that the waiter has its ticket before a failover.
             has_permit = self._permit is not None and self._permit.done()
             turn = await self._request_turn(wait_s if has_permit else 0.0)
-            if turn is None or turn.is_due:
+            if turn.is_due:
                 return
             if self.left_s <= 0:
                 raise LeaseHeld(turn.detail, outcome="not_applied")
@@ -111,15 +110,12 @@ class LeaseWaiter:
             else:
                 await asyncio.wait([self._permit], timeout=pause_s)
 
-    async def _request_turn(self, wait_s: float) -> models.LeaseTurn | None:
+    async def _request_turn(self, wait_s: float) -> models.LeaseTurn:
         query = {**self._query, "wait": f"{wait_s:.3f}"}
         request = Request("POST", self._target, query=query, is_held=wait_s > 0, timeout_s=self._turn_timeout_s())
-        self.has_queue = True
+        self._may_be_queued = True
         try:
             turn = await self._transport.send(request, partial(read_response_as_model, models.LeaseTurn))
-        except legacy.NO_LEASE_QUEUES:
-            self.has_queue = False
-            return None
         except UnknownOutcome as error:  # a frontend takes every POST for a write
             raise Unavailable(f"waiting for the lease failed: {error.detail}", outcome="not_applied") from error
         except RaftfsError as error:

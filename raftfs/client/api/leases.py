@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from urllib.parse import quote
 
 from raftfs import limits, models
-from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.lease_waiter import LeaseWaiter
 from raftfs.client.api.namespace import Namespace, call
@@ -255,8 +254,6 @@ class AsyncLease(HeldLease):
         sent_s = time.monotonic()
         try:
             entry = await Leases(self._calls)._send_acquisition(body, self._acquisition_timeout_s(waiter))
-        except legacy.NO_UNCONTENDED_ACQUISITION:
-            return False
         except LeaseHeld:
             if waiter.left_s <= 0:
                 raise
@@ -282,8 +279,9 @@ class AsyncLease(HeldLease):
             except LeaseHeld:
                 if waiter.left_s <= 0:
                     raise
-                pause_s = limits.CLIENT_RETRY_DELAY_S_MIN if waiter.has_queue else limits.LEASE_ASK_S_MAX
-                await asyncio.sleep(min(waiter.left_s, pause_s, self._ttl_s / _RENEWALS_PER_TTL))
+                await asyncio.sleep(
+                    min(waiter.left_s, limits.CLIENT_RETRY_DELAY_S_MIN, self._ttl_s / _RENEWALS_PER_TTL)
+                )
             except RaftfsError as error:
                 if not self._waits_in_outage:
                     raise

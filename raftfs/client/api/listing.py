@@ -5,12 +5,12 @@ import builtins
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
-from raftfs.client.api.legacy import send_page_request
 from raftfs.client.api.moments import find_revision_at
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding, responses
@@ -163,8 +163,6 @@ class ListingMixin(BaseClientMixin):
                     return await self._transport.send(request, consume)
             except NotFound, NotADirectory:
                 return None, False
-            except IsADirectory:  # from an older server
-                pass
         return await self._stat_or_none(path, timeout=timeout), False
 
     async def _stat_if_permitted(self, path: StorePath, **options: Any) -> Entry | None:
@@ -212,11 +210,11 @@ class ListingMixin(BaseClientMixin):
         """
         revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query_params(consistency, max_staleness, revision)
-        query |= {"limit": str(limit), **encoding.flag_query_params(recursive=recursive)}
+        query |= {"limit": str(limit), **encoding.flag_query_params(recursive=recursive, skip_pruned=skip_pruned)}
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
         with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
-            page = await send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
+            page = await self._fetch_listing(request)
         cursor = page.next
         return page._continue_with(
             self,
@@ -389,15 +387,13 @@ class ListingMixin(BaseClientMixin):
         one. Close the iterator (``contextlib.aclosing``) if you might stop early. ``skip_pruned`` is the same as for
         ``list_page``."""
 
-        async def send(request: Request) -> tuple[bytes, str]:
-            return await self._transport.send(request, _read_body_and_url)
-
         async def fetch_page(cursor: str | None) -> tuple[bytes, str]:
             page_revision = revision if cursor is None else None
             request = _build_export_request(
                 path, None, consistency, page_revision, cursor=cursor, data_since=data_since, limit=limit
             )
-            return await send_page_request(send, request, skip_pruned=skip_pruned)
+            query = {**request.query, **encoding.flag_query_params(skip_pruned=skip_pruned)}
+            return await self._transport.send(replace(request, query=query), _read_body_and_url)
 
         async def pages() -> AsyncGenerator[builtins.list[TreePage]]:
             body, url = await fetch_page(None)

@@ -1,11 +1,9 @@
 """Finds the revision that the argument ``at`` names: a time, or a snapshot."""
 
 from datetime import datetime
-from functools import partial
 
 from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
-from raftfs.client.api.legacy import send_page_request
 from raftfs.client.http.request import Request
 from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
 from raftfs.common.revisions import StoreRevision
@@ -25,10 +23,9 @@ async def find_revision_at(client: BaseClientMixin, moment: Moment, timeout: flo
         if revision is not None:
             return revision
     time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
-    query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
+    query = {"time_ms": str(max(0, time_ms)), "limit": "1", "skip_pruned": "true"}
     request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
-    fetch = partial(client._fetch_json, model=models.EntryList)
-    return (await send_page_request(fetch, request, skip_pruned=True)).revision
+    return (await client._fetch_json(request, models.EntryList)).revision
 
 
 async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: float | None) -> StoreRevision | None:

@@ -2,19 +2,16 @@
 
 import functools
 import inspect
-from collections.abc import Callable, Coroutine, Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any, ClassVar, Concatenate, Protocol, cast, overload
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, Concatenate, Protocol, cast, overload
 
 from pydantic import BaseModel
 
-from raftfs.client.api import legacy
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.argument_types import blame_argument
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common.redaction import redact_arguments, secret_positions
-from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 
 
 class Blocking:
@@ -37,7 +34,6 @@ class Namespace[C](NamespaceOwner):
 
     __slots__ = ("__dict__", "_client")
     _client: ListingMixin
-    _upgrade_advice: ClassVar[str | None] = None  # the error message if the server is too old to have the routes
 
     def __init__(self, client: C) -> None:
         self._client = client  # type: ignore[assignment]
@@ -55,32 +51,19 @@ class Namespace[C](NamespaceOwner):
         given = {name: str(value) for name, value in query.items() if value is not None}
         return await self._fetch(Request("GET", target, query=given, timeout_s=timeout), model)
 
-    async def _get_if_supported[Model: BaseModel](
-        self, format: int, feature: str, target: str, model: type[Model], timeout: float | None, /, **query: object
-    ) -> Model | None:
-        """Like ``_get``, but return None if the cluster is older than the data format that introduced a feature."""
-        try:
-            return await Namespace(self._client)._get(target, model, timeout, **query)  # without upgrade advice
-        except NoSuchRoute:
-            await legacy.require_format_below(self._client, format, feature, timeout)
-            return None
-
     async def _write[Model: BaseModel](
         self, method: str, target: str, body: BaseModel | Mapping[str, Any], model: type[Model], timeout: float | None
     ) -> Model:
         return await self._fetch(json_request(method, target, body, timeout), model)
 
     async def _delete(self, target: str, timeout: float | None, query: Mapping[str, str] | None = None) -> None:
-        with advising_upgrade(self._upgrade_advice):
-            await self._client._send_delete(target, timeout, query=query)
+        await self._client._send_delete(target, timeout, query=query)
 
     async def _fetch[Model: BaseModel](self, request: Request, model: type[Model]) -> Model:
-        with advising_upgrade(self._upgrade_advice):
-            return await self._client._fetch_json(request, model)
+        return await self._client._fetch_json(request, model)
 
     async def _send(self, request: Request) -> None:
-        with advising_upgrade(self._upgrade_advice):
-            await self._client._transport.send(request, read_response)
+        await self._client._transport.send(request, read_response)
 
 
 def bind(namespace: type[Namespace[Any]], client: NamespaceOwner) -> Namespace[Any]:
@@ -96,17 +79,6 @@ def coroutine_methods(namespace: type[Namespace[Any]]) -> dict[str, Callable[...
         for name, value in vars(base).items()
         if not name.startswith("_") and inspect.iscoroutinefunction(value)
     }
-
-
-@contextmanager
-def advising_upgrade(advice: str | None) -> Iterator[None]:
-    """Report an unknown route as UpgradeUnfinished with this message, unless it is None."""
-    try:
-        yield
-    except NoSuchRoute:
-        if advice is None:
-            raise
-        raise UpgradeUnfinished(advice, outcome="not_applied") from None
 
 
 class Call[**P, T](Protocol):

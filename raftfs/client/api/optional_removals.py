@@ -13,6 +13,8 @@ from raftfs.client.api.listing import ListingMixin
 from raftfs.common import paths
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed, RaftfsError
+from raftfs.models import EntryType
+from raftfs.models.directory_targets import resolve_directory_targets
 from raftfs.models.transactions import (
     AppendOperation,
     ComposeOperation,
@@ -37,6 +39,7 @@ async def send_with_optional_removals(
     timeout: float | None,
 ) -> TransactionResult:
     """``optional``: the indexes of the removals with ``missing_ok``. Results and errors keep the original indexes."""
+    request = await _resolve_targets(client, request, timeout)
     origins = _find_origins(request.operations, optional)
     retries = ConflictRetries(client.options, timeout)
     missing: set[int] = set()
@@ -62,6 +65,22 @@ async def send_with_optional_removals(
             raise retries.timeout_error(changed)
         missing = await _find_missing(client, origins, timeout)
         has_looked_up = True
+
+
+async def _resolve_targets(
+    client: ListingMixin, request: TransactionRequest, timeout: float | None
+) -> TransactionRequest:
+    """Resolve the targets that end with a slash, because they decide whether a later removal finds an entry."""
+
+    async def find_type(path: str) -> EntryType | None:
+        try:
+            entry = await client._stat_or_none(path, timeout=timeout)
+        except RaftfsError as error:
+            error.outcome = "not_applied"
+            raise
+        return None if entry is None else entry.type
+
+    return await resolve_directory_targets(request, find_type)
 
 
 async def _send_without(

@@ -5,8 +5,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
-from raftfs.client.api import legacy
-from raftfs.client.api.namespace import Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import named_target
 from raftfs.common import paths
@@ -60,12 +59,7 @@ class Shares[C](Namespace[C]):
     async def list(self, *, token: str | None = None, timeout: float | None = None) -> builtins.list[ShareEntry]:
         """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
         ``admin.tokens.revoke(token, shares=True)`` would revoke."""
-        try:
-            return (await self._get("/v1/shares", ShareList, timeout, token=token)).shares
-        except legacy.NO_SHARES_BY_TOKEN:  # such nodes record only the name of a share's creator
-            if token is None:
-                raise
-        return [one for one in await self.list(timeout=timeout) if one.maker == token]
+        return (await self._get("/v1/shares", ShareList, timeout, token=token)).shares
 
     @call
     async def delete(self, share: StorePath, *, timeout: float | None = None) -> None:
@@ -107,13 +101,11 @@ class Shares[C](Namespace[C]):
         - ``if_match``: change the entry only if it has this revision; otherwise raise PreconditionFailed.
         - ``version_id``: remove the flag of this older version.
 
-        Raises NotFound, UpgradeUnfinished before data format 6, and Forbidden if you do not have write permission on
-        the path or its bucket blocks public ACLs.
+        Raises NotFound, and Forbidden if you do not have write permission on the path or its bucket blocks public ACLs.
         """
         normal = paths.normalize(path)
         body = build_model(PublicRequest, path=normal, public=public, if_match=if_match, version_id=version_id)
-        with advising_upgrade("public versions require data format 6: upgrade all nodes and frontends"):
-            return await self._write("POST", "/v1/public", body, Entry, timeout)
+        return await self._write("POST", "/v1/public", body, Entry, timeout)
 
     async def _create_share(
         self,
@@ -137,20 +129,17 @@ class Shares[C](Namespace[C]):
             expires_s=expires_s,
             password=password,
             revision=revision,
-            listing=None if listing else False,  # nodes of an older release reject the field
+            listing=None if listing else False,
         )
         entry = await self._write("POST", "/v1/shares", body, ShareEntry, timeout)
         return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
-    async def _explain(self, path: StorePath, *, search_s: float | None = None, **read: Any) -> PublicAccess | None:
-        """Return what makes the path or something below it public; None if the servers are too old to tell.
+    async def _explain(self, path: StorePath, *, search_s: float | None = None, **read: Any) -> PublicAccess:
+        """Return what makes the path or something below it public.
         ``search_s``: for how long to search its files for an ACL. ``read``: the consistency, as for ``stat``."""
         search_ms = None if search_s is None else round(search_s * 1000)
         target = "/v1/public" + encoding.quote_path(path)
-        try:
-            return await self._get(target, PublicAccess, None, search_ms=search_ms, **_freshness(**read))
-        except legacy.NO_PUBLIC_SOURCES:
-            return None
+        return await self._get(target, PublicAccess, None, search_ms=search_ms, **_freshness(**read))
 
     async def _explain_if_permitted(self, path: StorePath, **options: Any) -> PublicAccess | None:
         try:
@@ -159,7 +148,7 @@ class Shares[C](Namespace[C]):
             return None
 
     async def _public_pages(self, path: StorePath, glob: str | None, **read: Any) -> AsyncIterator[PublicEntryList]:
-        """Yield the public entries below a directory. Raises NotADirectory, and ``legacy.NO_PUBLIC_SOURCES``."""
+        """Yield the public entries below a directory. Raises NotADirectory."""
         target = "/v1/public-entries" + encoding.quote_path(path)
         get_page = partial(self._get, target, PublicEntryList, None, glob=glob, **_freshness(**read))
         page = await get_page()

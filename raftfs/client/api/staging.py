@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import Final, Self
 
 from raftfs import limits, models
-from raftfs.client.api import legacy, transfer
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
@@ -52,7 +51,6 @@ class ContentStager:
         self._uploads = PrivateUploads(transport, owner)
         self._resumable_names: list[str] = []
         self._batch: _UploadBatch | None = None
-        self._supports_batches = True  # False for servers of an older release
         self._batched_paths: dict[str, str] = {}  # directory → one of its batched files
         self._uncharged_bytes = Counter[str]()  # directory → its batched bytes, minus the batches sent under its path
 
@@ -114,36 +112,26 @@ class ContentStager:
         return self._batched_paths[chosen]
 
     async def _send_batch(self, batch: _UploadBatch) -> None:
-        if self._supports_batches:
-            sizes = ",".join(str(len(data)) for _, data in batch.contents)
-            query = {"path": self._choose_batch_path(batch), "upload": batch.name, "sizes": sizes}
-            body = BytesBody(b"".join(data for _, data in batch.contents))
-            request = Request(
-                "PUT",
-                "/v1/uploads",
-                _NO_CONTENT,
-                query,
-                self._headers,
-                body,
-                mutation=True,
-                is_transfer=True,
-                timeout_s=self._timeout_s,
-            )
-            try:
-                return await send_staging_request(self._transport, request)
-            except legacy.NO_UPLOAD_BATCHES:
-                self._supports_batches = False
-
-        async def send(number: int) -> None:
-            upload = ResumableUpload.unstarted(self._uploads.add(part_name(batch.name, number)))
-            await self._send_unbatched(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
-
-        await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        sizes = ",".join(str(len(data)) for _, data in batch.contents)
+        query = {"path": self._choose_batch_path(batch), "upload": batch.name, "sizes": sizes}
+        body = BytesBody(b"".join(data for _, data in batch.contents))
+        request = Request(
+            "PUT",
+            "/v1/uploads",
+            _NO_CONTENT,
+            query,
+            self._headers,
+            body,
+            mutation=True,
+            is_transfer=True,
+            timeout_s=self._timeout_s,
+        )
+        await send_staging_request(self._transport, request)
 
 
 async def copy_to_upload(transport: Transport, name: str, path: str, source: models.transactions.FilePart) -> None:
     """Make the upload ``name`` hold a range of a file version, without transferring it. Raises Pruned or Conflict if
-    that version is gone, and InvalidRequest if the server's release is older."""
+    that version is gone."""
     fields = source.model_dump(include={"revision", "version", "offset", "length"}, exclude_none=True)
     query = {"upload": name, "path": path, "source": str(source.path)}
     query |= {f"source_{field}": str(value) for field, value in fields.items()}

@@ -13,8 +13,8 @@ from raftfs import limits, models
 from raftfs.client.api import transfer
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.compose import Held, Slice, to_file_part
+from raftfs.client.api.directory_targets import repeat_if_source_changed
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.legacy import send_compositions
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.argument_types import AsyncSource, BinaryReader, check_local_path
 from raftfs.client.http import encoding
@@ -33,6 +33,7 @@ from raftfs.errors import DeadlineExceeded
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.validation import build_model
 lazy from raftfs.client import async_files
+lazy from raftfs.client.api.optional_removals import send_with_optional_removals
 lazy from raftfs.client.api.staging import ContentStager
 lazy from raftfs.client.api.transaction_errors import like_single_calls
 lazy from raftfs.client.export_pages import TreeAuthor
@@ -328,8 +329,8 @@ class Transaction:
 
     def set_imported(self, created_ms: int, modified_ms: int) -> None:
         """Make the version that the last ``write``, ``put`` or ``compose`` creates an exact copy of another store's. It
-        gets these times, inherits no metadata, and is exempt from quotas and default retentions. Requires ``admin:/``
-        and data format 6."""
+        gets these times, inherits no metadata, and is exempt from quotas and default retentions. Requires
+        ``admin:/``."""
         self._require_open()
         last = self.operations[-1]
         kind: Callable[..., models.transactions.Operation] = type(last)
@@ -461,8 +462,7 @@ class Transaction:
     def configure_bucket(
         self, name: str, *, if_match: FileRevision | None = None, **settings: Unpack[BucketChanges]
     ) -> None:
-        """Change settings of a bucket, given by its name or path, with the arguments of the client's ``buckets.set``.
-        Before data format 6, this must directly follow the ``mkdir`` that creates the bucket."""
+        """Change settings of a bucket, given by its name or path, with the arguments of ``buckets.set``."""
         path = "/" + name.removeprefix("/")
         self._add_operation(models.transactions.BucketOperation, path=path, if_match=if_match, **settings)
 
@@ -539,26 +539,16 @@ class TransactionMixin(ListingMixin):
         async with ContentStager(self._transport, timeout_s=timeout, is_exact_copy=is_exact_copy) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 
-            async def post(resolved: models.transactions.TransactionRequest) -> models.transactions.TransactionResult:
-                sent = json_request("POST", "/v1/transactions", resolved, timeout, headers=headers)
+            async def post(body: models.transactions.TransactionRequest) -> models.transactions.TransactionResult:
+                sent = json_request("POST", "/v1/transactions", body, timeout, headers=headers)
                 return await self._fetch_json(sent, models.transactions.TransactionResult)
 
-            async def post_needed_operations(
-                resolved: models.transactions.TransactionRequest,
-            ) -> models.transactions.TransactionResult:
-                if not asked._optional_removals:
-                    return await post(resolved)
-                from raftfs.client.api.optional_removals import send_with_optional_removals
-
-                return await send_with_optional_removals(self, resolved, asked._optional_removals, post, timeout)
-
             async def send() -> models.transactions.TransactionResult:
-                from raftfs.client.api.directory_targets import send_resolved  # kept out of a client's start-up
+                if asked._optional_removals:
+                    return await send_with_optional_removals(self, request, asked._optional_removals, post, timeout)
+                return await post(request)
 
-                return await send_resolved(self, request, post_needed_operations, timeout)
-
-            compositions = [one for one in request.operations if isinstance(one, models.transactions.ComposeOperation)]
-            asked.result = await send_compositions(self, compositions, send)
+            asked.result = await repeat_if_source_changed(send, own_conditions=len(request.conditions))
         return asked.result
 
     async def _add_local_modes(self, asked: Transaction, timeout: float | None) -> list[models.transactions.Operation]:
@@ -588,10 +578,7 @@ async def _inline_or_stage_contents(
     tx: Transaction, request: models.transactions.TransactionRequest, stager: ContentStager
 ) -> list[models.transactions.Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
-    # ``send_compositions`` may replace the parts, which must not affect a later commit of the same transaction.
-    operations = [
-        one.model_copy() if isinstance(one, models.transactions.ComposeOperation) else one for one in request.operations
-    ]
+    operations = list(request.operations)
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
     # The space left in the request for inline contents, after reserving an upload reference for each content.
     free_bytes = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(tx.bodies) * _UPLOAD_REF_BYTES

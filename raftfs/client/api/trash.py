@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import limits
-from raftfs.client.api import legacy
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import History
 from raftfs.client.api.namespace import Namespace, call
@@ -17,7 +16,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import NotADirectory, NotFound, Pruned, QuotaExceeded, RaftfsError, TooLarge
+from raftfs.errors import QuotaExceeded, RaftfsError, TooLarge
 from raftfs.models import Entry, UndeleteRequest, VersionList
 from raftfs.models.validation import build_model
 
@@ -91,8 +90,6 @@ class Trash[C](Namespace[C]):
             replace=replace,
             parents=parents,
         )
-        if body.target is not None and paths.has_trailing_slash(body.target):
-            body.target = await self._resolve_directory_target(body, body.target, timeout)
         with adding_hints_to_errors(
             no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
         ):
@@ -105,23 +102,10 @@ class Trash[C](Namespace[C]):
                     raise
             return await self._restore_stepwise(body, found, timeout)
 
-    async def _resolve_directory_target(self, request: UndeleteRequest, target: str, timeout: float | None) -> str:
-        """Return the path for a ``target`` that ends with a slash, which nodes up to release 0.6.0 would ignore."""
-        try:
-            is_directory = await self._find_deleted_directory(request, timeout) is not None
-        except NotFound, NotADirectory, Pruned:  # only a file has versions that outlast its history
-            is_directory = False
-        except RaftfsError as error:
-            error.outcome = "not_applied"
-            raise
-        if is_directory:
-            return paths.normalize(target)
-        return paths.into_directory(target, paths.split(request.source)[1])
-
     async def _restore_as_removed(self, path: str, target: str | None = None, *, parents: bool = False) -> Entry:
         """Take a directory out of the trash, without the entries that were deleted before it."""
         body = build_model(UndeleteRequest, source=path, target=target, parents=parents, as_removed=True)
-        return await legacy.undelete_as_removed(body, lambda one: self._write("POST", "/v1/undelete", one, Entry, None))
+        return await self._write("POST", "/v1/undelete", body, Entry, None)
 
     async def _find_deleted_directory(self, request: UndeleteRequest, timeout: float | None) -> StoreRevision | None:
         """Return the revision as of which the request restores a directory; None if it restores none."""
@@ -145,7 +129,7 @@ class Trash[C](Namespace[C]):
         """
         client = self._client
         source = request.source
-        target = request.target or source
+        target = paths.normalize(request.target or source)
         original = await client.stat(source, revision=revision, timeout=timeout)
         staging = paths.join(paths.split(target)[0], f"undelete-{secrets.token_hex(8)}")
         await client.mkdir(staging, parents=request.parents, timeout=timeout)

@@ -10,7 +10,6 @@ from typing import Self, TypeAlias
 import aiohttp
 
 from raftfs import limits, models
-from raftfs.client.api import legacy
 from raftfs.client.api.history import History, since_query_params
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http import encoding, responses
@@ -22,7 +21,7 @@ from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
+from raftfs.errors import BadAnswer, DeadlineExceeded
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 _Connect: TypeAlias = """Callable[
@@ -119,11 +118,8 @@ async def _batches_of_events(
 class WatchMixin(ListingMixin):
     async def _bookmark_at(self, revision: StoreRevision, after: models.Bookmark | None = None) -> models.Bookmark:
         """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
-        try:
-            query = {"at": str(revision), **since_query_params(after)}
-            return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), models.Bookmark)
-        except NoSuchRoute:
-            return await legacy.bookmark_at(History(self).bookmark, revision, after)
+        query = {"at": str(revision), **since_query_params(after)}
+        return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), models.Bookmark)
 
     @listing_arguments
     def watch(

@@ -5,7 +5,6 @@ from dataclasses import replace
 from functools import partial
 
 from raftfs import limits
-from raftfs.client.api import legacy
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http import encoding
@@ -15,7 +14,7 @@ from raftfs.client.http.pauses import retry_after_pause
 from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.common.net.tokens import make_key
-from raftfs.errors import DeadlineExceeded, InvalidRequest
+from raftfs.errors import DeadlineExceeded
 from raftfs.models import Entry
 lazy from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
 lazy from raftfs.client.http.uploading.private_uploads import PrivateUploads
@@ -72,9 +71,4 @@ async def _transfer(client: ListingMixin, request: Request) -> Entry:
 async def _commit_upload(client: ListingMixin, request: Request, body: StagedBody) -> Entry:
     request = replace(request, headers={**request.headers, "Idempotency-Key": make_key()})
     send = partial(client._fetch_json, request, Entry)
-    try:
-        return await retry_after_pause(request, send, client.options.deadline_s, applies_once=True)
-    except InvalidRequest as error:
-        if request.method != "PATCH" or type(error) is not InvalidRequest or "Repr-Digest" in request.headers:
-            raise
-    return await legacy.append_in_transaction(client, request, body, client.stat)
+    return await retry_after_pause(request, send, client.options.deadline_s, applies_once=True)

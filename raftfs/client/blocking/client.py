@@ -38,7 +38,6 @@ from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured
 from raftfs.client.signatures import call_with_usage_hint, copy_signature, listing_arguments, needing_with
-from raftfs.common import paths
 from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
@@ -49,7 +48,6 @@ lazy from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 lazy from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 lazy from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile
 lazy from raftfs.client.blocking.standard_io import FileMode
-lazy from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 lazy from raftfs.common import name_hints
 
 ReadWriteMode: TypeAlias = Literal["w+b", "wb+", "x+b", "xb+"]
@@ -345,13 +343,8 @@ class Client(Configured, Namespaces, Blocking):
         if isinstance(options.get("metadata"), Mapping):
             options["metadata"] = dict(options["metadata"])  # on this thread, because it may run the caller's code
         writer = self._run_on_loop(lambda c: c._start_writing(path, kind, **options))
-        keeps_copy = False
-        if seekable is None and kind != "a":
-            keeps_copy = not self._run_on_loop(
-                lambda c: can_patch_uploads(c._transport, paths.normalize(path), options.get("timeout"))
-            )
         runtime = self._get_runtime()
-        return RawWriter(self, runtime, writer, str(path), mode, seekable=seekable, keeps_copy=keeps_copy)
+        return RawWriter(self, runtime, writer, str(path), mode, seekable=seekable)
 
     @needing_with("with fs.lease(name) as lease")
     @with_docstring_of(AsyncClient.lease)

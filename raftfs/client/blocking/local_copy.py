@@ -1,4 +1,4 @@
-"""The local copy of a written file that can also be read, or that an older server would not let seek."""
+"""The local copy of a written file that can also be read."""
 
 from tempfile import SpooledTemporaryFile
 

@@ -31,7 +31,6 @@ class RawWriter(UploadStream):
         mode: FileMode,
         *,
         seekable: bool | None,
-        keeps_copy: bool,
     ) -> None:
         upload = writer._content
         super().__init__(
@@ -41,7 +40,6 @@ class RawWriter(UploadStream):
             mode,
             start=writer.tell(),
             seekable=seekable,
-            keeps_copy=keeps_copy,
         )
         self._client = client  # its finalizer would stop the thread
         self._runtime = runtime

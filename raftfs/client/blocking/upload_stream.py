@@ -6,7 +6,6 @@ import operator
 import os
 from collections.abc import Buffer, Callable
 from contextlib import suppress
-from typing import Final
 
 from raftfs import limits
 from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded
@@ -14,18 +13,13 @@ from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
-from raftfs.client.threads import is_from_signal_handler
 from raftfs.errors import RaftfsError
-
-CLIENT_REWIND_BYTES_MAX: Final = 256 * 1024 * 1024  # with older servers, a file keeps a copy up to here for seeks
 
 
 class UploadStream(io.RawIOBase):
     """A raw stream whose owner commits or discards the data. ``close`` only deletes the local copy.
 
-    Data goes to the upload, or to a local copy. ``seekable`` is the argument of ``Client.open``. With ``keeps_copy``, a
-    streamed file has both until its first seek, because the server is too old to patch an upload. Invariant: the upload
-    and the copy each have all data, or are not used any more.
+    Data goes to a local copy if ``seekable``, the argument of ``Client.open``, is True, and otherwise to the upload.
 
     ``wait_for_space`` blocks in the upload's method of that name. ``start`` is the size of a file that is appended to.
     """
@@ -41,19 +35,14 @@ class UploadStream(io.RawIOBase):
         *,
         start: int,
         seekable: bool | None,
-        keeps_copy: bool = False,
     ) -> None:
         super().__init__()
         self._upload = upload
         self._wait_for_space = wait_for_space
         self._is_readable = mode.is_read_write
         self._is_appending = mode.kind == "a"
-        self._copy = LocalCopy() if keeps_copy or seekable else None
-        self._target: BufferedUpload | LocalCopy = upload
-        if seekable and self._copy is not None:
-            self._target = self._copy
+        self._target: BufferedUpload | LocalCopy = LocalCopy() if seekable else upload
         self.may_seek = seekable is not False
-        self._why_no_seek = "" if self.may_seek else "it was opened with checksum or seekable=False"
         self._start = start  # the offset in the file of the target's first byte
         self._position = start
         self.name = name
@@ -109,27 +98,6 @@ class UploadStream(io.RawIOBase):
         while (gap := offset - self._upload.size) > 0:
             self._write_at(self._upload.size, memoryview(bytes(min(gap, limits.CLIENT_BLOCK_BYTES))))
         self._upload.write_blocking(offset, data, self._wait_for_space)
-        if self._copy is not None:
-            self._copy_streamed(self._copy, data)
-
-    def _copy_streamed(self, copy: LocalCopy, data: memoryview) -> None:
-        """Add data to the copy, or drop the copy. A program that never seeks must not fail because of it."""
-        if copy.size + len(data) > CLIENT_REWIND_BYTES_MAX:
-            mib = CLIENT_REWIND_BYTES_MAX >> 20
-            self._drop_copy(f"more than {mib} MiB were streamed to an older server; open it with seekable=True")
-            return
-        try:
-            copy.write_at(copy.size, data)
-        except OSError as error:
-            if is_from_signal_handler(error):
-                raise
-            self._drop_copy(f"its temporary copy could not be written ({error}); set TMPDIR to another directory")
-
-    def _drop_copy(self, reason: str = "it is closed") -> None:
-        if self._copy is not None:
-            self._copy.close()
-            self._copy = None
-            self._why_no_seek = reason
 
     def _fail(self, error: BaseException) -> None:
         park_if_exiting()
@@ -140,13 +108,10 @@ class UploadStream(io.RawIOBase):
             )
         self._upload.fail(error)
 
-    def _prepare_seek(self) -> None:
+    def _check_seekable(self) -> None:
         self._check_open()
-        if self._why_no_seek:
-            raise io.UnsupportedOperation(f"cannot seek in {self.name}: {self._why_no_seek}")
-        if self._copy is not None and self._target is self._upload:
-            self._target = self._copy
-            self._upload.truncate(0)
+        if not self.may_seek:
+            raise io.UnsupportedOperation(f"cannot seek in {self.name}: it was opened with checksum or seekable=False")
 
     def readinto(self, buffer: Buffer) -> int:
         if not (self._is_readable and isinstance(self._target, LocalCopy)):
@@ -161,7 +126,7 @@ class UploadStream(io.RawIOBase):
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         if offset == 0 and whence == os.SEEK_CUR:
             return self.tell()
-        self._prepare_seek()
+        self._check_seekable()
         position = find_position(offset, whence, self._position, self.size)
         # zipfile tests with this call whether it can overwrite its headers, and would then append them as garbage.
         is_probe = whence == os.SEEK_SET and position == self._position == self.size and not self.has_text_layer
@@ -174,7 +139,7 @@ class UploadStream(io.RawIOBase):
         size = self.tell() if size is None else operator.index(size)
         if size < 0:
             raise OSError(errno.EINVAL, f"cannot truncate to the negative size {size}")
-        self._prepare_seek()
+        self._check_seekable()
         if size < self._start:
             raise io.UnsupportedOperation(f"cannot remove the stored bytes of {self.name} in append mode: use mode 'w'")
         try:
@@ -211,5 +176,6 @@ class UploadStream(io.RawIOBase):
             raise
 
     def close(self) -> None:
-        self._drop_copy()
+        if isinstance(self._target, LocalCopy):
+            self._target.close()
         super().close()

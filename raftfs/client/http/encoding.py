@@ -88,7 +88,7 @@ def ack_query_params(ack: Ack) -> dict[str, str]:
 
 
 def object_lock_query_params(lock: ObjectLockRequest | None) -> dict[str, str]:
-    """Return the query of a PUT that locks the new version. An older node would ignore headers, but rejects these."""
+    """Return the query of a PUT that locks the new version."""
     if lock is None:
         return {}
     if not hasattr(lock, "mode"):

@@ -160,7 +160,7 @@ class _Renewer:
         try:
             await self._transport.send(request, read_response)
             self._was_accepted = True
-        except RaftfsError as error:  # also from a node of release 0.4 or older, which has no such holds
+        except RaftfsError as error:
             LOG.debug("could not protect %s at revision %d from pruning: %s", key.target, key.revision, error)
             if isinstance(error, Forbidden | NotFound | NotADirectory | Pruned):
                 return math.inf

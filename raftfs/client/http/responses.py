@@ -120,6 +120,8 @@ def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) 
         return known(f"{url} returned HTTP {status}{_body_excerpt(headers, body)}", retry_after_s=retry_after_s)
     known = errors.BY_CODE.get(problem.code) or _ERRORS_BY_STATUS.get(problem.status, RaftfsError)
     error = known(problem.detail or problem.title, outcome=problem.outcome, retry_after_s=retry_after_s)
+    if isinstance(error, errors.NoSuchRoute):
+        error.detail += ". The server may run an older release than this client: upgrade the nodes and frontends first"
     if isinstance(error, RangeNotSatisfiable) and (
         match := _UNSATISFIED_RANGE.fullmatch(headers.get("Content-Range", ""))
     ):

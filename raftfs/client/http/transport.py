@@ -133,7 +133,6 @@ class Transport:
         self._observer = observer
         self._is_bulk = False
         self._frame_headers: dict[bool, tuple[Credentials, dict[str, str], msgspec.Raw]] = {}  # of reads and writes
-        self.can_patch_uploads: bool | None = None  # None until a file that may seek is opened
         self.written_file_idle_s = limits.WRITTEN_FILE_IDLE_S  # how long such an upload outlives its process
         self._reset_limiters()
 

@@ -215,7 +215,7 @@ class Snapshots[C](SnapshotCatalog[C]):
 
         Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. That includes a
         file whose old version was pruned from the history, which is left as it is. Raises NotFound if ``path`` did not
-        exist then, Pruned if the whole revision has expired, QuotaExceeded and UpgradeUnfinished.
+        exist then, Pruned if the whole revision has expired, and QuotaExceeded.
         """
         if (resolved := await self._client._resolve_revision(revision, at)) is None:
             raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")

@@ -28,7 +28,6 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_en
 from raftfs.common import paths
 from raftfs.common.buckets import is_bucket_path, without_reserved_keys
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
 from raftfs.models import SnapshotEntry
 from raftfs.models.transactions import MetadataOperation, MkdirOperation, RemoveOperation, RevertOperation
 
@@ -100,11 +99,6 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
         top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
-    if not dry_run and ((await Cluster(client).status()).format or 0) < Since.REVERT:
-        raise errors.UpgradeUnfinished(
-            f"a rollback requires data format {Since.REVERT}: upgrade all members, or use `raftfs history restore`",
-            outcome="not_applied",
-        )
     undo = None if dry_run else await _snapshot_for_undo(client)
     before = await client.revision() if undo is None else undo.revision
     plan = _Plan(revision)

@@ -1,5 +1,6 @@
 """A rename or copy to ``dir/`` while other clients change its source, or the cluster fails."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
@@ -67,30 +68,23 @@ async def test_type_of_the_source_at_the_write_decides(
     assert (entry.type, entry.path) == (becomes, f"{folder}/{path}")
 
 
-async def test_file_with_the_revision_of_the_replaced_directory_does_not_become_the_target(
-    fs: AsyncClient, mover: Mover, folder: str
-) -> None:
-    written = await fs.write(f"{folder}/a/file", b"x", parents=True)
-    await fs.rename(f"{folder}/a/file", f"{folder}/file")
-    assert (await fs.stat(f"{folder}/a")).revision == written.revision
-
-    async def replace_source() -> None:
-        await fs.rmdir(f"{folder}/a")
-        await fs.rename(f"{folder}/file", f"{folder}/a")
-
-    mover.before_writes = [replace_source]
-    assert (await mover.client.rename(f"{folder}/a", f"{folder}/day/", parents=True)).path == f"{folder}/day/a"
-
-
-async def test_file_that_changes_all_the_time_is_moved(fs: AsyncClient, mover: Mover, folder: str) -> None:
-    await fs.write(f"{folder}/log", b"", parents=True)
-    mover.before_writes = [lambda: fs.append(f"{folder}/log", b"line")] * 100
-    entry = await mover.client.rename(f"{folder}/log", f"{folder}/day/", parents=True)
-    assert entry == await fs.stat(f"{folder}/day/log")
-
-
 async def test_condition_of_the_caller_is_never_dropped(fs: AsyncClient, mover: Mover, folder: str) -> None:
     written = await fs.write(f"{folder}/log", b"", parents=True)
     mover.before_writes = [lambda: fs.append(f"{folder}/log", b"line")]
     with pytest.raises(errors.PreconditionFailed):
         await mover.client.rename(f"{folder}/log", f"{folder}/day/", parents=True, if_match=written.revision)
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+async def test_losers_of_a_race_for_a_file_find_it_missing(fs: AsyncClient, folder: str, is_transaction: bool) -> None:
+    await fs.write(f"{folder}/job", b"x", parents=True)
+
+    async def claim(worker: int) -> None:
+        if is_transaction:
+            async with fs.transaction() as tx:
+                tx.rename(f"{folder}/job", f"{folder}/{worker}/", parents=True)
+        else:
+            await fs.rename(f"{folder}/job", f"{folder}/{worker}/", parents=True)
+
+    results = await asyncio.gather(*map(claim, range(8)), return_exceptions=True)
+    assert [type(result) for result in results if result is not None] == [errors.NotFound] * 7

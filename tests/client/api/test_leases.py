@@ -14,7 +14,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.file_objects.open_files import AsyncWriter, Opening
 from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
-from tests.support.scripted_server import ScriptedServer, never_respond, problem, raw
+from tests.support.scripted_server import ScriptedServer, never_respond, raw
 
 
 async def test_lease_is_renewed_until_it_is_released(fs: AsyncClient, folder: str) -> None:
@@ -145,23 +145,6 @@ async def test_waiter_that_times_out_gives_up_its_place(fs: AsyncClient, folder:
     await fs.leases.release(folder, entry.token)
     async with fs.lease(folder, timeout=0):
         pass
-
-
-async def test_waiter_polls_a_server_without_queues(quick: AsyncClient, scripted: ScriptedServer) -> None:
-    entry = b'{"name": "/job", "token": 7, "holder": "me", "acquired_ms": 1, "expires_ms": 2}'
-    unknown = problem(404, "no_such_route")
-    granted = raw(b"HTTP/1.1 201 Created\r\nConnection: close\r\n\r\n" + entry)
-    released = raw(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
-    unknown_field = problem(400, "invalid_request", "not_applied")
-    scripted.steps = [unknown_field, unknown, problem(409, "lease_held", "not_applied"), unknown, granted, released]
-    async with quick.lease("/job", ttl_s=600) as lease:
-        assert lease.token == 7
-    assert [seen.target.split("?")[0] for seen in scripted.seen] == [
-        "/v1/leases",
-        *["/v1/waiters/job", "/v1/leases"] * 2,
-        "/v1/leases/job",
-    ]
-    assert b"if_no_waiters" not in scripted.seen[2].body
 
 
 async def test_renewal_that_hangs_at_the_only_endpoint_is_repeated(

@@ -144,16 +144,6 @@ async def test_small_contents_are_staged_in_one_batch(scripted: ScriptedServer) 
         assert [seen.method for seen in scripted.seen] == ["PUT", "POST", "DELETE"], "nothing is left behind"
 
 
-async def test_contents_are_staged_individually_for_an_older_server(scripted: ScriptedServer) -> None:
-    scripted.play(_fake_store(supports_batches=False))
-    async with AsyncClient(scripted.url, direct=False) as client:
-        await _write_many(client)
-    rejected, *uploads, commit = scripted.seen
-    assert "sizes" in URL(rejected.target).query
-    names = {one["upload"] for one in json.loads(commit.body)["do"] if "upload" in one}
-    assert sorted(URL(seen.target).query["upload"] for seen in uploads) == sorted(names)
-
-
 async def test_staged_data_is_not_resent_after_a_lost_response(scripted: ScriptedServer) -> None:
     data = os.urandom(limits.BUFFERED_BODY_BYTES_MAX)
     scripted.play(drop, upload_offset(len(data)), _fake_store(supports_batches=True))

@@ -21,8 +21,7 @@ import pytest
 from PIL import Image
 
 import raftfs
-from raftfs import Client, errors
-from raftfs.client.blocking.upload_stream import CLIENT_REWIND_BYTES_MAX
+from raftfs import Client, errors, limits
 from raftfs.common.disk.space import is_out_of_space
 
 SIZES_FOLLOW_THE_DATA = 0x08  # a flag of ZIP members
@@ -176,7 +175,7 @@ def test_only_a_local_copy_and_large_patches_need_a_temporary_directory(
 @pytest.mark.deep  # it uploads 256 MiB
 def test_first_seek_may_come_after_any_amount_of_data(blocking: Client, folder: str) -> None:
     with blocking.open(folder, "wb") as file:
-        file.write(bytes(CLIENT_REWIND_BYTES_MAX + 1))
+        file.write(bytes(3 * limits.WRITTEN_PART_BYTES))
         file.seek(1)
         file.write(b"x")
     assert blocking.read(folder, stop=3) == b"\0x\0"

@@ -1,7 +1,5 @@
 """Rotating an S3 key's secret ends all that the old secret could do, and keeps the key's service accounts."""
 
-from pathlib import Path
-
 import pytest
 
 from raftfs import AsyncClient, errors
@@ -10,8 +8,6 @@ from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.models import Grant, TokenEntry, TokenRequest
-from raftfs_cli.provisioning.apply_file import load_apply_file
-from raftfs_cli.provisioning.reconciler import Reconciler
 from tests.copying.portable.conftest import Clusters, clusters
 from tests.copying.replication.standby_checker import catch_up, left_out
 
@@ -115,20 +111,3 @@ async def test_import_tells_a_rotation_from_a_replacement(clusters: Clusters) ->
     assert await secrets_of_copy() == {NEW, ACCOUNT}
     await source.admin.tokens.create("key", ["admin:/"], token=OLD, s3=True, replace=True)
     assert await secrets_of_copy() == {OLD}
-
-
-async def test_apply_revokes_no_account_before_format_7(clusters: Clusters, tmp_path: Path) -> None:
-    root = await start_with_account(clusters, version=6)
-    (tmp_path / "key").write_text(NEW)
-    (tmp_path / "app").write_text(ACCOUNT)
-    file = tmp_path / "store.toml"
-    reconciler = Reconciler(root, lambda _change: None)
-
-    file.write_text('keys = [{id = "key", secret_file = "key", grants = ["admin:/"]}]\n')
-    with pytest.raises(errors.UpgradeUnfinished, match=r"service accounts \(app\).*finish the upgrade"):
-        await reconciler.apply(load_apply_file(file))
-    assert await working_secrets(clusters, root) == {OLD, ACCOUNT}
-
-    file.write_text(file.read_text() + 'service_accounts = [{id = "app", secret_file = "app", parent = "key"}]')
-    await reconciler.apply(load_apply_file(file))
-    assert await working_secrets(clusters, root) == {NEW, ACCOUNT}

@@ -3,7 +3,7 @@
 import builtins
 from collections.abc import Iterable
 
-from raftfs.client.api.admin.tokens import SIGN_IN_UPGRADE_ADVICE, parse_grants
+from raftfs.client.api.admin.tokens import parse_grants
 from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.models.binding_conditions import BindingCondition, all_conditions, as_fields, parse_condition
@@ -18,8 +18,6 @@ from raftfs.models.validation import build_model
 
 class Bindings[C](Namespace[C]):
     """Bindings, which give permissions to the people and workloads of an identity provider."""
-
-    _upgrade_advice = SIGN_IN_UPGRADE_ADVICE
 
     @call
     async def create(
@@ -46,7 +44,6 @@ class Bindings[C](Namespace[C]):
         """
         parsed = [parse_condition(one) if isinstance(one, str) else one for one in conditions]
         claim, value, others = as_fields(all_conditions(claim, value, parsed))
-        # Fields that are None are not sent, so older servers accept whatever they can enforce.
         body = build_model(
             BindingRequest,
             provider=provider,

@@ -15,7 +15,7 @@ from raftfs.client.http.encoding import named_target
 from raftfs.client.http.request import Request, json_request
 from raftfs.common.backoff import Backoff
 from raftfs.common.wording import plural
-from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable, UpgradeUnfinished, names_argument
+from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.models import (
     ClusterStatus,
     CorsOrigins,
@@ -175,7 +175,7 @@ class Cluster[C](Namespace[C]):
         of every member. With the default settings, this takes up to 20 minutes.
 
         Returns the cluster status, in which ``forgotten_in_snapshots`` counts the versions that snapshots still retain.
-        Raises DeadlineExceeded, whose message says what each member is waiting for, and UpgradeUnfinished.
+        Raises DeadlineExceeded, whose message says what each member is waiting for.
         """
         time_s = asyncio.get_running_loop().time
         end_s, watch, reasons = time_s() + timeout, ErasureTracker(), ["no node responds"]
@@ -242,15 +242,15 @@ class Cluster[C](Namespace[C]):
         - ``witness``: the member that votes, but stores large files only while a data node is down. An empty string
           makes the current witness a data node.
 
-        Raises InvalidRequest for unknown members, Conflict if there is not enough capacity for the replication factor,
-        and UpgradeUnfinished for a witness if the cluster's data format is older than 5.
+        Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
+        factor.
         """
         query = encoding.flag_query_params(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
         query |= {} if witness is None else {"witness": witness}
         request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
-        return await self._send_placement_request(request)
+        return await self._fetch(request, PlacementReport)
 
     @call
     async def settings(self, *, timeout: float | None = None) -> Settings:
@@ -284,7 +284,7 @@ class Cluster[C](Namespace[C]):
 
     @call
     async def usage(self, *, timeout: float | None = None) -> list[raftfs.MemberUsage]:
-        """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.4.0."""
+        """Return what uses each member's disk. Requires ``admin:/``."""
         return (await self._get("/v1/cluster/usage", UsageReport, timeout)).members
 
     async def _find_data_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
@@ -294,16 +294,6 @@ class Cluster[C](Namespace[C]):
         ends_s = loop.time() + (self._client.options.deadline_s if timeout is None else timeout)
         members = (await self.status(timeout=timeout)).members
         return next((one.uuid for one in members if one.id == member), None), max(0.1, ends_s - loop.time())
-
-    async def _send_placement_request(self, request: Request) -> PlacementReport:
-        try:
-            return await self._fetch(request, PlacementReport)
-        except InvalidRequest as error:  # an older node does not know the parameter
-            timeout = request.timeout_s
-            if names_argument(error, "witness") and (await self.status(timeout=timeout)).format in range(1, 5):
-                detail = "a witness requires data format 5: upgrade all members"
-                raise UpgradeUnfinished(detail, outcome="not_applied") from None
-            raise
 
 
 def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_index: int = 0) -> Iterator[str]:

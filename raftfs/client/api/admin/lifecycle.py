@@ -8,8 +8,7 @@ from raftfs import limits
 from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import json_request
-from raftfs.common.paths import StorePath, normalize
-from raftfs.compatibility.formats import Since
+from raftfs.common.paths import StorePath
 from raftfs.models.lifecycle import (
     Lifecycle,
     LifecycleList,
@@ -25,25 +24,18 @@ from raftfs.models.validation import build_model
 class LifecycleRules[C](Namespace[C]):
     """Lifecycle rules, which delete files and old versions by age."""
 
-    _upgrade_advice = "lifecycle rules need raftfs 0.2.0 or later: upgrade all nodes"
-
     @call
     async def show(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Return the lifecycle rules that are set on a directory, and their status. Rules of the directories above it
         apply, too. Raises NotFound, NotADirectory."""
-        found = await self._get_if_supported(Since.LIFECYCLE, "lifecycle rules", _url(path), Lifecycle, timeout)
-        return found or Lifecycle(path=normalize(path), version=0, rules=[])
+        return await self._get(_url(path), Lifecycle, timeout)
 
     @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[Lifecycle]:
         """Return the rules and status of all directories that you have permission to read, sorted by path."""
         found, after = list[Lifecycle](), ""
         while True:
-            page = await self._get_if_supported(
-                Since.LIFECYCLE, "lifecycle rules", "/v1/lifecycle", LifecycleList, timeout, after=after
-            )
-            if page is None:
-                return []
+            page = await self._get("/v1/lifecycle", LifecycleList, timeout, after=after)
             found += page.directories
             if page.next is None:
                 return found

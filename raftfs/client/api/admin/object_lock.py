@@ -10,7 +10,6 @@ from raftfs.client.http.request import json_request
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
-from raftfs.compatibility.formats import Since
 from raftfs.models import RetentionMode
 from raftfs.models.object_lock import (
     LegalHoldRequest,
@@ -25,8 +24,6 @@ from raftfs.models.validation import build_model
 
 class Retention[C](Namespace[C]):
     """Object lock, which protects versions from permanent deletion."""
-
-    _upgrade_advice = "object lock requires a newer release of raftfs on all members and frontends"
 
     @call
     async def enable(
@@ -123,10 +120,7 @@ class Retention[C](Namespace[C]):
         )
 
     async def _fetch_configs(self, path: str | None, timeout: float | None) -> builtins.list[ObjectLockConfig]:
-        found = await self._get_if_supported(
-            Since.OBJECT_LOCK, "object lock", "/v1/object-lock", ObjectLockConfigList, timeout, path=path
-        )
-        return [] if found is None else found.directories
+        return (await self._get("/v1/object-lock", ObjectLockConfigList, timeout, path=path)).directories
 
     async def _change_lock(self, route: str, body: RetentionRequest | LegalHoldRequest, timeout: float | None) -> None:
         request = replace(json_request("POST", route, body, timeout), ok_statuses=frozenset({204}))

@@ -4,8 +4,7 @@ import builtins
 from collections.abc import Iterable
 from typing import Any
 
-from raftfs.client.api.admin.cluster import Cluster
-from raftfs.client.api.namespace import Namespace, advising_upgrade, call
+from raftfs.client.api.namespace import Namespace, call
 from raftfs.client.http.encoding import flag_query_params, named_target
 from raftfs.client.http.request import Request
 from raftfs.common import permissions
@@ -19,12 +18,9 @@ from raftfs.common.net.tokens import (
 )
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.redaction import Secret
-from raftfs.compatibility.formats import Since
-from raftfs.errors import ConfigError, InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.errors import ConfigError, InvalidRequest, NotFound
 from raftfs.models import Grant, S3Secret, TokenEntry, TokenList, TokenRequest
 from raftfs.models.validation import build_model
-
-SIGN_IN_UPGRADE_ADVICE = "single sign-on requires a newer release of raftfs on all members and frontends"
 
 
 class Tokens[C](Namespace[C]):
@@ -61,8 +57,7 @@ class Tokens[C](Namespace[C]):
 
         The new token expires no later than yours, and shares your rate limit, unless yours is an issuer.
 
-        Raises AlreadyExists, Forbidden, and UpgradeUnfinished for a chosen secret key or ``replace`` if the cluster's
-        data format is older than 5.
+        Raises AlreadyExists, Forbidden.
         """
         is_secret_chosen = s3 and token is not None
         if token is None:
@@ -75,17 +70,7 @@ class Tokens[C](Namespace[C]):
             credential["sha256"] = digest.hex()
         else:
             raise ConfigError("this is not a valid raftfs access token: omit it to have one generated")
-        try:
-            await self._register_credential(name, grants, expires_s, requests_per_s, timeout, **credential)
-        except InvalidRequest:  # an older node does not understand the request
-            if (is_secret_chosen or replace) and (await Cluster(self._client).status(timeout=timeout)).format in range(
-                1, 5
-            ):
-                raise UpgradeUnfinished(
-                    "choosing a secret key and replacing a token require data format 5: upgrade all members",
-                    outcome="not_applied",
-                ) from None
-            raise
+        await self._register_credential(name, grants, expires_s, requests_per_s, timeout, **credential)
         return str(token)
 
     @call
@@ -94,8 +79,7 @@ class Tokens[C](Namespace[C]):
         its temporary keys stop working. The key keeps its permissions, expiry and service accounts, so revoke a stolen
         key instead.
 
-        Raises NotFound, Forbidden, PreconditionFailed for a user or service account, and UpgradeUnfinished if the
-        cluster's data format is older than 7.
+        Raises NotFound, Forbidden, and PreconditionFailed for a user or service account.
         """
         if not CHOSEN_S3_SECRET.fullmatch(secret):
             raise InvalidRequest(CHOSEN_S3_SECRET_RULE)
@@ -104,17 +88,9 @@ class Tokens[C](Namespace[C]):
         if key is None:
             raise NotFound(f"there is no S3 key {name!r}", outcome="not_applied")
         grants = [f"{grant.role}:{grant.prefix}" for grant in key.grants]
-        try:
-            await self._register_credential(
-                name, grants, None, key.requests_per_s, timeout, s3_secret=secret, rotate=True, issuer=key.issuer
-            )
-        except InvalidRequest:  # an older node does not understand the request
-            if ((await Cluster(self._client).status(timeout=timeout)).format or 0) >= Since.KEY_ROTATION:
-                raise
-            raise UpgradeUnfinished(
-                f"rotating a secret requires data format {Since.KEY_ROTATION}: upgrade all members",
-                outcome="not_applied",
-            ) from None
+        await self._register_credential(
+            name, grants, None, key.requests_per_s, timeout, s3_secret=secret, rotate=True, issuer=key.issuer
+        )
 
     @call
     async def list(self, *, timeout: float | None = None) -> builtins.list[TokenEntry]:
@@ -131,10 +107,9 @@ class Tokens[C](Namespace[C]):
         exists, revoke those created by any earlier token with this name.
 
         ``descendants``: atomically also revoke the tokens, keys, shares and bindings that any token with this name
-        created, directly or through others, as far as you may revoke them. This needs data format 6.
+        created, directly or through others, as far as you may revoke them.
 
-        Raises NotFound, Forbidden, and UpgradeUnfinished if ``shares`` is set and the cluster's data format is older
-        than 5; in that case nothing is revoked.
+        Raises NotFound, Forbidden.
         """
         query = flag_query_params(shares=shares, descendants=descendants)
         await self._delete(named_target("tokens", name), timeout, query)
@@ -171,10 +146,7 @@ class Tokens[C](Namespace[C]):
     ) -> builtins.list[TokenEntry]:
         """Return the personal keys and sessions of a person, given as ``PROVIDER:SUB``, or of everyone. ``list``
         does not include them. Raises Forbidden without ``admin:/``."""
-        found = await self._get_if_supported(
-            Since.SIGN_IN, "sessions and personal keys", "/v1/people", TokenList, timeout, person=person
-        )
-        return [] if found is None else found.tokens
+        return (await self._get("/v1/people", TokenList, timeout, person=person)).tokens
 
     @call
     async def revoke_person(
@@ -191,14 +163,12 @@ class Tokens[C](Namespace[C]):
 
         - ``shares``: also revoke the share links and public paths that the person created.
         - ``tokens``: also revoke the ordinary tokens that the person created as an administrator.
-        - ``descendants``: also revoke all tokens, keys, shares and bindings that descend from the person. This needs
-          data format 6.
+        - ``descendants``: also revoke all tokens, keys, shares and bindings that descend from the person.
 
         Raises NotFound, Forbidden.
         """
         query = flag_query_params(shares=shares, tokens=tokens, descendants=descendants)
-        with advising_upgrade(SIGN_IN_UPGRADE_ADVICE):
-            await self._delete(named_target("people", person), timeout, query)
+        await self._delete(named_target("people", person), timeout, query)
 
     async def _register_credential(
         self,

@@ -21,13 +21,9 @@ from raftfs.models.users import (
 )
 from raftfs.models.validation import build_model
 
-_UPGRADE_ADVICE = "users and access policies require a newer release of raftfs on all members and frontends"
-
 
 class Users[C](Namespace[C]):
     """Users: S3 keys whose permissions come from access policies."""
-
-    _upgrade_advice = _UPGRADE_ADVICE
 
     @call
     async def set(
@@ -88,8 +84,6 @@ class Users[C](Namespace[C]):
 class Policies[C](Namespace[C]):
     """Access policies, which are written as IAM policies."""
 
-    _upgrade_advice = _UPGRADE_ADVICE
-
     @call
     async def set(self, name: str, document: str, *, timeout: float | None = None) -> AccessPolicy:
         """Create or replace an access policy from the JSON text of an IAM policy. The permissions of its users change
@@ -115,8 +109,6 @@ class Policies[C](Namespace[C]):
 
 class ServiceAccounts[C](Namespace[C]):
     """Service accounts: S3 keys that belong to a user or token."""
-
-    _upgrade_advice = _UPGRADE_ADVICE
 
     @call
     async def create(

@@ -13,12 +13,12 @@ from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
-from raftfs.errors import Conflict, Forbidden, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
+from raftfs.errors import Conflict, Forbidden, NotFound, Pruned
 from raftfs.models import Entry
 
 CLIENT_CHUNKS_SAMPLED: Final = 16  # chunks that are compared first; if none matches, the file is sent whole
 
-_COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchRoute, UpgradeUnfinished, Forbidden)
+_COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, Forbidden)
 """Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full.
 Forbidden: the client may be permitted to write the file, but not to read it."""
 

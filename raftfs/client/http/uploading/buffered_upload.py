@@ -21,7 +21,7 @@ from raftfs.client.http.uploading.private_uploads import PrivateUploads, send_st
 from raftfs.client.http.uploading.upload_patches import PatchLog
 from raftfs.client.threads import call_soon_unless_closed, to_thread
 from raftfs.common.protocol.upload_names import Owner
-from raftfs.errors import InvalidRequest, RaftfsError, Unavailable, UploadNotFound
+from raftfs.errors import Unavailable, UploadNotFound
 
 _NO_CONTENT: Final = frozenset({204})
 _MISSES_MAX: Final = 3
@@ -318,20 +318,3 @@ def _lost_upload_error() -> Unavailable:
         "the data written so far is gone, because its upload has expired or was aborted: write the file again",
         outcome="not_applied",
     )
-
-
-async def can_patch_uploads(transport: Transport, path: str, timeout_s: float | None) -> bool:
-    """Return True if the leader can apply patches to an upload, which releases up to 0.3.0 cannot."""
-    if transport.can_patch_uploads is None:
-        name = Owner.make().make_upload_name()
-        query = {"path": path, "upload": name, "offset": "0", "source_upload": name + "-", "source_length": "0"}
-        probe = Request("PUT", "/v1/uploads", _NO_CONTENT, query, mutation=True, timeout_s=timeout_s)
-        try:
-            await send_staging_request(transport, probe)
-        except UploadNotFound:
-            transport.can_patch_uploads = True
-        except InvalidRequest:
-            transport.can_patch_uploads = False
-        except RaftfsError:
-            pass  # the write will report it; until then, the caller keeps a copy, which works with any server
-    return bool(transport.can_patch_uploads)

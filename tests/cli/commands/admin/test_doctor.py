@@ -291,31 +291,12 @@ def test_each_problem_produces_a_finding(
     assert all(finding.what and finding.do for finding in findings)
 
 
-@pytest.mark.parametrize(
-    ("complete", "applied", "goal", "lacks"),
-    [
-        (7, 9, 7, False),  # has all chunks that existed at the first check
-        (6, 9, 7, True),
-        (9, 9, 7, True),  # has checked the whole log, so a replica owner must be unavailable
-        (7, 9, None, True),  # the first check
-        (None, 9, 7, True),  # a member on an older release
-    ],
-)
-def test_chunks_written_after_the_first_check_are_not_reported_missing(
-    complete: int | None, applied: int, goal: int, lacks: bool
-) -> None:
-    changes = {"n2__missing_chunks": 2, "n2__complete_index": complete, "n2__applied_index": applied}
-    view = MemberProbe("n2", "http://n2", fake_status("n2", **changes), "", 999_990.0, 1_000_010.0)
-    assert view.status is not None
-    assert ("chunks" in [finding.about for finding in find_problems(view.status, [view], goal)]) is lacks
-
-
 @pytest.mark.parametrize(("unchecked", "reported"), [(5, []), (3, ["2 chunks"]), (None, ["5 chunks"])])
 def test_unchecked_chunks_are_not_reported_missing(unchecked: int | None, reported: list[str]) -> None:
     progress = {} if unchecked is None else {"n2__complete_index": 7, "n2__applied_index": 9}
     status = fake_status("n2", n2__missing_chunks=5, n2__unchecked_chunks=unchecked, **progress)
     view = MemberProbe("n2", "http://n2", status, "", 999_990.0, 1_000_010.0)
-    found = [finding.what for finding in find_problems(status, [view], 7) if finding.about == "chunks"]
+    found = [finding.what for finding in find_problems(status, [view]) if finding.about == "chunks"]
     assert found == [f"is missing {count}, so some data is under-replicated" for count in reported]
 
 
