@@ -325,7 +325,7 @@ def run_with_client[T](work: Callable[[AsyncClient], Awaitable[T]], *, show_hint
             client._transport.written_file_idle_s = limits.PRIVATE_UPLOAD_IDLE_S
             if "at" in _values or "revision" in _values:
                 _values["revision"] = await revisions.resolve_revision(
-                    client, _values.get("revision"), _values.pop("at", None)
+                    client, _values.get("revision"), _values.pop("at", None), _values.get("consistency", "linearizable")
                 )
             return await work(client)
 

@@ -9,7 +9,11 @@ Both are plain ``int``, so programs can pass any integer. With the mypy option `
 raftfs itself uses, they are distinct types. Convert a ``FileRevision`` only if the version was written at that path.
 """
 
+import re
 from typing import Final, TypeAlias
+
+REVISION_AS_TEXT: Final = re.compile(r"revision:([0-9]{1,19})")
+"""A revision of the store where a text may also be a time, as after ``--at``. A bare number could be a date."""
 
 STRICT_REVISIONS: Final = False
 

@@ -28,7 +28,7 @@ from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
-from raftfs.client.api.moments import find_snapshot_revision
+from raftfs.client.api.moments import find_revision_at
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.blocking.standard_io import FileMode
@@ -40,7 +40,7 @@ from raftfs.client.isolation import ImplicitEndpoints
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
 from raftfs.client.threads import run_in_thread
-from raftfs.client.time_parsing import Moment, may_be_snapshot_name, to_past_datetime
+from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings, windows_paths
 from raftfs.common.redaction import RedactedDict, redact_keywords
@@ -104,10 +104,11 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     server or a comma-separated list; with ``ca`` or ``cert``, the client uses https. The other options are those of
     ``raftfs.connect`` and fsspec's standard ones. Paths start with a slash.
 
-    ``at`` (a time or the name of a snapshot) or ``revision`` gives a read-only view of a past state of the store. A
-    string that parses as a time is a time. Methods that read, such as ``open``, ``cat_file`` and ``ls``, also accept
-    these two options for a single call. Methods that write accept the options of the client's methods, such as
-    ``lease`` and ``if_match``. An unsupported option raises TypeError.
+    ``at`` (a time or the name of a snapshot) or ``revision`` gives a read-only view of one state of the store, which
+    its copies show too. ``at`` is resolved when the view is created; with ``asynchronous=True``, when it is first read
+    or copied. Methods that read, such as ``open``, ``cat_file`` and ``ls``, also accept these two options for a single
+    call. Methods that write accept the options of the client's methods, such as ``lease`` and ``if_match``. An
+    unsupported option raises TypeError.
 
     Nothing is cached. Writes create missing parent directories. ``mv`` and ``rm`` move or delete a whole directory
     atomically. ``client`` is the underlying ``AsyncClient``. Exceptions are those of ``raftfs.errors``.
@@ -141,11 +142,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._loop_pid = os.getpid()
         self.host = host
         _reject_both_revision_and_time(revision, at)
-        self._created_at = datetime.now().astimezone()  # "1h" counts from now, not from the first read
-        if isinstance(at, datetime) or (at is not None and not may_be_snapshot_name(at)):
-            at = to_past_datetime(at, self._created_at)
+        self._created_at = datetime.now().astimezone()  # "1h" counts from now, even if it is resolved later
         self._point_in_time = at if revision is None else revision  # None for the current state
-        self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
             if endpoints is not None:
                 raise ConfigError(f"the URL specifies {host}, and `endpoints` is also set: use only one of them")
@@ -159,6 +157,30 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         Finalizer(self, self.client._let_go)
         Finalizer(self, self._client_for_other_loop._let_go)
         add_blocking_methods(self)
+        if not self.asynchronous:
+            self._resolve_point_in_time()
+
+    def _resolve_point_in_time(self) -> None:
+        """Block until ``_point_in_time`` is a revision, unless it is one already or this is not a view."""
+        if self._point_in_time is None or type(self._point_in_time) is int:
+            return
+        if self.asynchronous:  # the loop of its own client may be the one that this call blocks
+            sync(background_loop(), self._find_own_revision, self._client_for_other_loop)
+        else:
+            sync(self.loop, self._find_own_revision, self.client)
+
+    @property
+    def storage_options(self) -> dict[str, Any]:
+        """The arguments from which libraries build a copy. A view has its revision there, because ``now``, ``1h`` or
+        the name of a snapshot can mean another state later."""
+        if self._given_options.get("at") is not None:
+            self._resolve_point_in_time()
+            self._given_options["at"] = self._point_in_time
+        return self._given_options
+
+    @storage_options.setter
+    def storage_options(self, options: dict[str, Any]) -> None:
+        self._given_options = options
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
@@ -172,20 +194,13 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             known["endpoints"] = found.endpoints
         else:  # the other process may have a connection with the name of the host
             known["host"] = urls.with_ports(self.host)
-        if self._point_in_time is None or isinstance(self._point_in_time, int):
-            return make_instance, (type(self), (), {**self.storage_options, **known})
-        options = RedactedDict({**self.storage_options, **known, "at": self._point_in_time})
-        return (
-            make_instance,
-            (type(self), (), dict(options)),
-            {"_revision": self._revision, "_created_at": self._created_at},
-        )
+        options = RedactedDict({**self.storage_options, **known})
+        state = None if options.get("at") is None else {"borrows_connections": True}
+        return make_instance, (type(self), (), dict(options)), state
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Only a filesystem with ``at`` has a state. Its copies are not cached, so they borrow the connections of one
         that is: a task queue may keep thousands of them."""
-        self._revision = state["_revision"]
-        self._created_at = state["_created_at"]
         if not self.asynchronous:
             options = RedactedDict(self.storage_options)
             options.pop("at", None)
@@ -196,6 +211,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     @property
     def _fs_token(self) -> str:
         """The hash by which fsspec identifies this filesystem. Equal filesystems have the same one in any process."""
+        self._resolve_point_in_time()
         past = [] if self._point_in_time is None else [self._point_in_time]
         options = self.client.options
         return tokenize(options, options.token or options.jwt, self.asynchronous, *past)
@@ -295,21 +311,17 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         arguments, the filesystem's own options apply."""
         _reject_both_revision_and_time(revision, at)
         if at is not None:
-            return await self._revision_of_time_or_snapshot(at, datetime.now().astimezone())
-        if revision is not None:
+            return await find_revision_at(self._client, at, None)
+        if revision is not None or self._point_in_time is None:
             return revision
-        if self._revision is None and isinstance(self._point_in_time, (str, datetime)):
-            found = await self._revision_of_time_or_snapshot(self._point_in_time, self._created_at)
-            self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
-        return self._revision
+        return await self._find_own_revision(self._client)
 
-    async def _revision_of_time_or_snapshot(self, at: Moment, now: datetime) -> StoreRevision:
-        """Unlike the client, prefer a snapshot that is named like a duration, as every release has."""
-        if isinstance(at, str) and may_be_snapshot_name(at):
-            revision = await find_snapshot_revision(self._client, at, None)
-            if revision is not None:
-                return revision
-        return await self._client.history.revision_at(to_past_datetime(at, now))
+    async def _find_own_revision(self, client: AsyncClient) -> StoreRevision:
+        assert self._point_in_time is not None
+        found = await find_revision_at(client, self._point_in_time, None, now=self._created_at)
+        if not isinstance(self._point_in_time, int):  # a concurrent call may be first
+            self._point_in_time = found
+        return StoreRevision(self._point_in_time)
 
     def _require_writable(self) -> None:
         if self._point_in_time is not None:

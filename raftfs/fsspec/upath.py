@@ -13,7 +13,7 @@ from raftfs.fsspec.event_loop import sync
 from raftfs.fsspec.private_names import require_names
 
 # Without these overrides, ``move`` onto the same file would delete it, and ``rmdir`` could delete new entries.
-require_names(UPath, "_copy_from", "_rmdir_empty")
+require_names(UPath, "_copy_from", "_rmdir_empty", "_storage_options")
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
 # a directory in the default cluster.
@@ -24,6 +24,12 @@ class RaftfsPath(UPath):
     """A path of the store that works like ``pathlib.Path``."""
 
     __slots__ = ()
+
+    def __init__(self, *segments: Any, **options: Any) -> None:
+        super().__init__(*segments, **options)
+        # Derived and pickled paths are built from these options, and must show the same state.
+        if not isinstance(self.storage_options.get("at"), int | None):
+            self._storage_options = {**self.storage_options, "at": self.fs.storage_options["at"]}
 
     def __str__(self) -> str:
         """Include the host, which UPath omits, because the URL would otherwise mean the default cluster."""

@@ -1,5 +1,6 @@
 """The options ``at`` and ``revision`` of raftfs://, for a whole filesystem and for single calls."""
 
+import copy
 import pickle
 import time
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from typing import Any
 import fsspec
 import pytest
 from fsspec.asyn import sync
+from upath import UPath
 
 from raftfs import LocalCluster, errors
 from raftfs.fsspec import RaftfsFileSystem
@@ -44,9 +46,9 @@ def test_filesystem_with_at_or_revision_shows_a_past_state(
     assert old.cat_file(f"{folder}/a", start=-2) == b"ld"
     old.get(folder, str(tmp_path / "copy"), recursive=True)
     assert (tmp_path / "copy/sub/b").read_bytes() == b"deleted"
-    copy = pickle.loads(pickle.dumps(old))
-    assert copy == old
-    assert copy.cat(f"{folder}/a") == b"old"
+    unpickled = pickle.loads(pickle.dumps(old))
+    assert unpickled == old
+    assert unpickled.cat(f"{folder}/a") == b"old"
     with fsspec.open(f"raftfs://{folder}/a", "rt", endpoints=raftfs_cluster.url, **past) as file:
         assert file.read() == "old"
     assert fs.cat(f"{folder}/a") == b"newer"
@@ -95,22 +97,36 @@ def test_reused_snapshot_name_affects_only_new_filesystems(
     assert pickle.loads(pickle.dumps(views[0])).cat(f"{folder}/a") == b"one"
 
 
-def test_snapshot_named_like_a_duration_of_months_or_fractions_takes_precedence(
+def test_snapshot_wins_over_the_date_that_it_is_named_after(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str
 ) -> None:
-    name = "0.001s"
+    name = "2001-01-06"
     fs.pipe_file(f"{folder}/a", b"old")
     sync(fs.loop, fs.client.snapshots.create, name)
     fs.pipe_file(f"{folder}/a", b"new")
-    time.sleep(0.05)
     assert fs.cat_file(f"{folder}/a", at=name) == b"old"
     assert fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name).cat(f"{folder}/a") == b"old"
-
     sync(fs.loop, fs.client.snapshots.delete, name)
-    view = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name)
-    fs.pipe_file(f"{folder}/a", b"later")
-    time.sleep(0.05)
-    assert pickle.loads(pickle.dumps(view)).cat(f"{folder}/a") == b"new"  # counted from the creation of the view
+
+
+def test_copies_of_a_view_keep_its_revision(raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str) -> None:
+    path = f"{folder}/a"
+    fs.pipe_file(path, b"first")
+    view = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at="now")
+    directory = UPath(f"raftfs://{folder}", endpoints=raftfs_cluster.url, at="now")
+    unread = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at="now", asynchronous=True)
+    options_of_unread = unread.storage_options | {"asynchronous": False}
+    fs.pipe_file(path, b"second")
+    copies = [
+        view,
+        pickle.loads(pickle.dumps(view)),
+        copy.deepcopy(view),
+        fsspec.AbstractFileSystem.from_json(view.to_json()),
+        fsspec.filesystem("raftfs", **view.storage_options),
+        fsspec.filesystem("raftfs", **options_of_unread),
+    ]
+    assert [one.cat_file(path) for one in copies] == [b"first"] * len(copies)
+    assert (directory / "a").read_bytes() == pickle.loads(pickle.dumps(directory / "a")).read_bytes() == b"first"
 
 
 def test_invalid_at_option_is_not_reported_as_a_missing_file(

@@ -109,9 +109,11 @@ async def _resolve_range(client: AsyncClient, since: str, until: str | None) -> 
     async def resolve(option: str, text: str) -> StoreRevision:
         is_number = text.isascii() and text.isdecimal()
         try:
-            return StoreRevision(int(text) if is_number else await revisions.resolve_revision(client, None, text) or 0)
+            if is_number:
+                return StoreRevision(await revisions.resolve_revision(client, text, None) or 0)
+            return await client.history.revision_at(text)
         except InvalidRequest as error:
-            error.detail = error.detail.replace("--at", option, 1)
+            error.detail = f"{option} {error.detail}"
             raise
 
     try:

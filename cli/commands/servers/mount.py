@@ -186,9 +186,9 @@ def _try_run_verb(words: list[str], *, keep_both: bool, has_mount_options: bool)
 
 
 def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
-    """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
-    if not revisions.is_snapshot_name(revision, at):
-        return {"revision": None if revision is None else int(revision), "at": at}
+    """Return the ``Mount`` arguments for --revision and --at. The mount resolves --at itself."""
+    if revision is None:
+        return {"at": at}
 
     async def look_up() -> int | None:
         async with AsyncClient(**arguments) as client:

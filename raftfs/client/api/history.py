@@ -122,8 +122,8 @@ class History[C](Namespace[C]):
         self,
         author: str,
         *,
-        since: StoreRevision | Moment,
-        until: StoreRevision | Moment | None = None,
+        since: Moment,
+        until: Moment | None = None,
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
     ) -> models.undo.ChangeList:
@@ -137,7 +137,7 @@ class History[C](Namespace[C]):
         record of changes does not reach back to ``since``, and NotFound if the author is unknown.
         """
         first = await self._first_revision(since, timeout)
-        last = None if until is None else await self._revision_of(until, timeout)
+        last = None if until is None else await self.revision_at(until, timeout=timeout)
         query = {"author": author, "since": first, "limit": limit, "until": last}
         page = await self._get("/v1/changes", models.undo.ChangeList, timeout, **query)
         first = page.since
@@ -152,8 +152,8 @@ class History[C](Namespace[C]):
         self,
         author: str,
         *,
-        since: StoreRevision | Moment,
-        until: StoreRevision | Moment | None = None,
+        since: Moment,
+        until: Moment | None = None,
         dry_run: bool = False,
         timeout: float | None = None,
     ) -> models.undo.UndoResult:
@@ -168,7 +168,7 @@ class History[C](Namespace[C]):
             author=author,
             since=await self._first_revision(since, timeout),
             dry_run=dry_run,
-            until=None if until is None else await self._revision_of(until, timeout),
+            until=None if until is None else await self.revision_at(until, timeout=timeout),
         )
         changes: dict[tuple[str, ...], models.undo.UndoneChange] = {}
         while True:
@@ -186,9 +186,13 @@ class History[C](Namespace[C]):
 
     @call
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
-        """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
-        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``. Any other string
-        is the name of a snapshot. This is how every method interprets ``at``.
+        """Return the revision of the store at a point in time. This is how every method interprets ``at``.
+
+        - The name of an existing snapshot is that snapshot, even if it is also a date.
+        - ``now`` is the cluster's current revision, so it includes every completed write.
+        - A time is a ``datetime`` (local time if it is naive), or a string such as ``2h``, ``1h30m``, ``2 hours ago``,
+          ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
+        - A revision of the store is an ``int``, or a string such as ``revision:42``.
 
         Raises InvalidRequest if the string is neither a time nor a snapshot's name, or the time is in the future, and
         Pruned if the history no longer reaches back that far.
@@ -206,16 +210,13 @@ class History[C](Namespace[C]):
         """
         return await self._get("/v1/bookmark", models.Bookmark, timeout, **since_query_params(after))
 
-    async def _first_revision(self, since: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
+    async def _first_revision(self, since: Moment, timeout: float | None) -> StoreRevision:
         """A promoted or restored cluster has no revision for a time before it got its files, but has all its changes
         since then. The server rejects revision 0 if it no longer has them."""
         try:
-            return await self._revision_of(since, timeout)
+            return await self.revision_at(since, timeout=timeout)
         except Pruned:
             return StoreRevision(0)
-
-    async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
-        return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)
 
 
 def _identify(change: models.undo.UndoneChange) -> tuple[str, ...]:

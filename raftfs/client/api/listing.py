@@ -58,8 +58,6 @@ class ListingMixin(BaseClientMixin):
             return revision
         if revision is not None:
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
-        if not isinstance(at, Moment):
-            raise InvalidRequest(f"at must be a datetime or a str, not {type(at).__name__}", outcome="not_applied")
         return await find_revision_at(self, at, timeout)
 
     async def stat(

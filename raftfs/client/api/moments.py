@@ -1,50 +1,76 @@
-"""Finds the revision that the argument ``at`` names: a time, or a snapshot."""
+"""Resolves a point in time to a revision, for the library, the command, fsspec and the mount."""
 
 from datetime import datetime
 
 from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
+from raftfs.client.http import encoding
 from raftfs.client.http.request import Request
-from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
-from raftfs.common.revisions import StoreRevision
+from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, parses_as_time, to_past_datetime
+from raftfs.common.revisions import REVISION_AS_TEXT, StoreRevision
 from raftfs.errors import Forbidden, InvalidRequest, Unauthorized
 
 
-async def find_revision_at(client: BaseClientMixin, moment: Moment, timeout: float | None) -> StoreRevision:
-    """See ``History.revision_at``."""
-    if isinstance(moment, str) and may_be_snapshot_name(moment):
-        revision = await find_snapshot_revision(client, moment, timeout)
-        if revision is not None and parses_as_time(moment):
-            raise InvalidRequest(
-                f"{moment!r} is both a time and the name of a snapshot: pass '{moment} ago' for the time, or "
-                f"revision {revision} for the snapshot",
-                outcome="not_applied",
-            )
-        if revision is not None:
-            return revision
-    time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
-    query = {"time_ms": str(max(0, time_ms)), "limit": "1", "skip_pruned": "true"}
-    request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
+async def find_revision_at(
+    client: BaseClientMixin, moment: Moment, timeout: float | None, *, now: datetime | None = None
+) -> StoreRevision:
+    """See ``History.revision_at``. A relative time counts from ``now``, by default the time of this call."""
+    if isinstance(moment, bool) or not isinstance(moment, Moment):
+        raise InvalidRequest(
+            f"at must be a datetime, a str or an int, not {type(moment).__name__}", outcome="not_applied"
+        )
+    if isinstance(moment, int):
+        return StoreRevision(moment)
+    now = now or datetime.now().astimezone()
+    if isinstance(moment, datetime):
+        return await _find_revision_at_time(client, to_past_datetime(moment, now), timeout)
+
+    number = REVISION_AS_TEXT.fullmatch(moment)
+    is_only_a_name = number is None and not parses_as_time(moment)
+    revision = await find_snapshot_revision(client, moment, timeout, is_only_a_name=is_only_a_name)
+    if revision is not None:
+        return revision
+    if number is not None:
+        return StoreRevision(int(number[1]))
+    if is_only_a_name:  # not SnapshotNotFound, which is a FileNotFoundError: callers would take it for a missing file
+        raise InvalidRequest(
+            f"{moment!r} is neither a time nor the name of a snapshot: use a time such as {TIME_EXAMPLES}",
+            outcome="not_applied",
+        )
+    if moment.strip().lower() == "now":  # by a slow clock, it would lack completed writes
+        return await _find_revision_of_listing(client, {}, timeout)
+    return await _find_revision_at_time(client, to_past_datetime(moment, now), timeout)
+
+
+async def _find_revision_at_time(client: BaseClientMixin, time: datetime, timeout: float | None) -> StoreRevision:
+    time_ms = int(time.timestamp() * 1000)
+    return await _find_revision_of_listing(client, {"time_ms": str(max(0, time_ms))}, timeout)
+
+
+async def _find_revision_of_listing(
+    client: BaseClientMixin, query: dict[str, str], timeout: float | None
+) -> StoreRevision:
+    request = Request("GET", "/v1/dirs/", query={**query, "limit": "1", "skip_pruned": "true"}, timeout_s=timeout)
     return (await client._fetch_json(request, models.EntryList)).revision
 
 
-async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: float | None) -> StoreRevision | None:
-    """Return the revision of the snapshot named ``at``, or else None if that is a time. Raises InvalidRequest."""
-    is_time = parses_as_time(at)
+async def find_snapshot_revision(
+    client: BaseClientMixin,
+    name: str,
+    timeout: float | None,
+    *,
+    is_only_a_name: bool,
+    consistency: models.Consistency = "linearizable",
+) -> StoreRevision | None:
+    """Return the revision of the snapshot with this name, or None if there is none. ``is_only_a_name``: the text has
+    no other meaning, so it is an error if this client is not permitted to list snapshots."""
+    query = encoding.read_query_params(consistency, None, None)
+    request = Request("GET", "/v1/snapshots", query=query, timeout_s=timeout)
     try:
-        found = await client._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), models.SnapshotList)
-    except (Forbidden, Unauthorized) as error:  # a client that may not list snapshots cannot use their names
-        if is_time:
+        found = await client._fetch_json(request, models.SnapshotList)
+    except (Forbidden, Unauthorized) as error:
+        if not is_only_a_name:
             return None
-        error.way_out = f"{at!r} is not a time, so it was taken for the name of a snapshot"
+        error.way_out = f"{name!r} was taken for the name of a snapshot"
         raise
-    for snapshot in found.snapshots:
-        if snapshot.name == at:
-            return snapshot.revision
-    if is_time:
-        return None
-    # Not SnapshotNotFound, which is a FileNotFoundError: callers would take it for a missing file.
-    raise InvalidRequest(
-        f"{at!r} is neither a time nor the name of a snapshot: use a time such as {TIME_EXAMPLES}",
-        outcome="not_applied",
-    )
+    return next((snapshot.revision for snapshot in found.snapshots if snapshot.name == name), None)

@@ -25,7 +25,8 @@ class SnapshotCatalog[C](Namespace[C]):
         timeout: float | None = None,
     ) -> SnapshotEntry:
         """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
-        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
+        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted. The name must not be a
+        number or a relative time such as ``1d`` or ``today``, which ``at`` would no longer reach.
 
         ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
         revision exists, its expiry is updated. ``locked``: nobody can delete the snapshot or shorten its lifetime,

@@ -2,7 +2,7 @@
 
 import json
 import time
-from datetime import datetime
+from datetime import date, datetime
 from pathlib import Path
 
 import pytest
@@ -71,18 +71,20 @@ def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str,
     assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
     assert raftfs("trash", "restore", f"{top}/changed", f"{top}/again", option, name).code == 0
     assert raftfs("cat", f"{top}/again").out == "old"
-    assert mount._resolve_mount_revision_kwargs(*((name, None) if option == "--revision" else (None, name)), {}) == {
-        "revision": revision
-    }
+    assert mount._resolve_mount_revision_kwargs(name, None, {}) == {"revision": revision}
 
 
-def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, home: Path, then: str) -> None:
-    top = f"/then{home.name}"
-    current = str(json.loads(raftfs("ls", top, "--json").out)["revision"])
-    for name in (current, "now"):
-        assert raftfs("snapshot", "create", name, "--at", then).code == 0
-    assert raftfs("ls", top, "--revision", current).out == raftfs("ls", top, "--at", "now").out == "changed\nmade\n"
-    assert raftfs("ls", top, "--at", current).out == raftfs("ls", top, "--revision", "now").out == "changed\ngone\n"
+def test_snapshot_named_like_a_date_is_not_read_as_midnight(raftfs: Raftfs, home: Path, then: str) -> None:
+    top, name = f"/then{home.name}", date.today().isoformat()
+    revision = json.loads(raftfs("snapshot", "create", name, "--at", then, "--json").out)["snapshots"][0]["revision"]
+    try:
+        for words in (("--at", name), ("--revision", name), ("--at", f"revision:{revision}")):
+            assert raftfs("ls", top, *words).out == "changed\ngone\n"
+        assert raftfs("ls", top, "--revision", name, "--consistency", "stale").out == "changed\ngone\n"
+        assert raftfs("snapshot", "restore", top, "--at", name).code == 0
+        assert raftfs("cat", f"{top}/changed", f"{top}/gone").out == "oldold"
+    finally:
+        raftfs("snapshot", "delete", name)
 
 
 def test_root_directory_has_no_creation_time(raftfs: Raftfs, then: str) -> None:
@@ -120,7 +122,7 @@ def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path
 def test_invalid_at_and_revision_values_are_usage_errors(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--at", "soon")
     assert done.code == exit_codes.USAGE
-    assert done.err.startswith("raftfs: --at 'soon' is neither a time nor a snapshot name (use a time such as 1h30m, ")
+    assert done.err.startswith("raftfs: 'soon' is neither a time nor the name of a snapshot: use a time such as ")
     done = raftfs("ls", "--revision", "soon")
     assert done.code == exit_codes.USAGE
     assert done.err.startswith("raftfs: --revision 'soon' is neither a revision number nor a snapshot name (")

@@ -73,13 +73,3 @@ def test_only_harmful_changes_ask(raftfs: Raftfs, history_age_s: Callable[[], in
         with terminal("n"):
             done = raftfs(*command.split())
         assert (done.code, done.err) == (0, ""), command
-
-
-def test_a_snapshot_named_like_a_duration_stays_reachable(raftfs: Raftfs) -> None:
-    raftfs("mkdir", "-p", "/then/old")
-    raftfs("snapshot", "create", "1y")
-    raftfs("mkdir", "/then/new")
-    ambiguous = raftfs("ls", "/then", "--at", "1y")
-    assert (ambiguous.code, "--revision 1y" in ambiguous.err) == (2, True)
-    assert "name of a snapshot" not in raftfs("ls", "/then", "--at", "1y ago").err
-    assert raftfs("ls", "/then", "--revision", "1y").out.split() == ["old/"]

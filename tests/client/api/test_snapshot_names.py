@@ -1,10 +1,13 @@
-"""``at`` takes the name of a snapshot, as ``--at`` does."""
+"""``at`` takes the name of a snapshot, a time or a revision, as ``--at`` does."""
 
+import time
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
 
-from raftfs import Client, errors
+from raftfs import AsyncClient, Client, errors
+from raftfs.client.api.moments import find_revision_at
 
 
 def test_methods_read_the_named_snapshot(blocking: Client, folder: str, tmp_path: Path) -> None:
@@ -31,11 +34,34 @@ def test_methods_read_the_named_snapshot(blocking: Client, folder: str, tmp_path
         list(blocking.glob(f"{folder}/*", at=at))
 
 
-def test_name_that_is_also_a_duration_is_rejected(blocking: Client) -> None:
-    blocking.snapshots.create("0.001s")
+@pytest.mark.parametrize("name", ["5", "20270106", "revision:5", "1d", "0.5y", "2 hours ago", "Now", "today", "14:30"])
+def test_new_snapshot_is_not_named_like_a_number_or_a_relative_time(blocking: Client, name: str) -> None:
+    with pytest.raises(errors.InvalidRequest, match="cannot be named"):
+        blocking.snapshots.create(name)
+    assert name not in [one.name for one in blocking.snapshots.list()]
+
+
+@pytest.mark.parametrize("name", ["2001-01-06", "2001-W01", "2999-01-06"])
+def test_snapshot_wins_over_the_date_that_it_is_named_after(blocking: Client, folder: str, name: str) -> None:
+    blocking.write(folder, b"in the snapshot")
+    blocking.snapshots.create(name)
     try:
-        with pytest.raises(errors.InvalidRequest, match="both a time and the name of a snapshot"):
-            blocking.stat("/", at="0.001s")
-        assert blocking.stat("/", at="0.001s ago").type == "directory"
+        blocking.write(folder, b"later")
+        assert blocking.read(folder, at=name) == b"in the snapshot"
     finally:
-        blocking.snapshots.delete("0.001s")
+        blocking.snapshots.delete(name)
+
+
+def test_at_takes_a_revision_of_the_store(blocking: Client, folder: str) -> None:
+    blocking.write(folder, b"old")
+    revision = blocking.revision()
+    blocking.write(folder, b"new")
+    assert blocking.read(folder, at=revision) == blocking.read(folder, at=f"revision:{revision}") == b"old"
+    with pytest.raises(errors.InvalidRequest, match="not float"):
+        blocking.read(folder, at=time.time())
+
+
+async def test_now_includes_completed_writes_although_the_clock_is_slow(fs: AsyncClient, folder: str) -> None:
+    written = await fs.write(folder, b"")
+    slow_clock = datetime.now().astimezone() - timedelta(hours=1)
+    assert await find_revision_at(fs, "now", None, now=slow_clock) >= written.revision

@@ -111,12 +111,12 @@ async def test_failback_with_once_returns_after_the_merged_files_are_replicated_
 async def test_once_does_not_rely_on_another_replicator_for_other_paths_or_snapshots(clusters):
     source, target = await clusters.new("a", "/d/f", "/e/f"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
-    await source.snapshots.create("now")
+    await source.snapshots.create("latest")
     await target.leases.acquire(REPLICATOR_LEASE, ttl_s=600)  # simulates a hung replicator
     with pytest.raises(errors.Conflict, match="replicates /d, not /e"):
         await catch_up((source, target), ["/e"])
     await catch_up((source, target), ["/d"])
-    assert [one.name for one in await target.snapshots.list()] == ["now"]
+    assert [one.name for one in await target.snapshots.list()] == ["latest"]
 
 
 async def test_detaching_leaves_two_writable_clusters_without_reports_or_snapshots(clusters):

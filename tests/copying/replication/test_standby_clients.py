@@ -87,7 +87,7 @@ async def test_multi_transaction_step_becomes_visible_atomically(sites):
     assert await read_tree(target, ["/team"]) == before
     assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
-    assert await target.revision() == (await target.snapshots.create("now")).revision == status.shown
+    assert await target.revision() == (await target.snapshots.create("shown")).revision == status.shown
     reasons = []
     UNAVAILABLE_REASON.set(reasons)
     writing = asyncio.create_task(target.write("/own", b"delayed", timeout=120))

@@ -304,12 +304,12 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("lifecycle", "PATCH"): [Row("/v1/lifecycle/team", MANAGE, 200, {"paused": False}, _RULES)],
     ("snapshots", "GET"): [Row("/v1/snapshots", any_grant)],
     ("snapshots", "POST"): [
-        Row("/v1/snapshots", ADMIN, 201, {"name": "<n>"}),
+        Row("/v1/snapshots", ADMIN, 201, {"name": "snapshot-<n>"}),
         Row("/v1/snapshots", READ_ALL, 201, {"name": "backup-<n>", "expires_s": 600}),
         Row("/v1/snapshots", ADMIN, 201, {"name": "backup-<n>", "expires_s": 600, "locked": True}),
     ],
     ("snapshot", "DELETE"): [
-        Row("/v1/snapshots/<n>", ADMIN, 204, None, [("POST", "/v1/snapshots", {"name": "<n>"})]),
+        Row("/v1/snapshots/snapshot-<n>", ADMIN, 204, None, [("POST", "/v1/snapshots", {"name": "snapshot-<n>"})]),
         Row(
             "/v1/snapshots/backup-<n>",
             ADMIN,

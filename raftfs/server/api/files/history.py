@@ -1,7 +1,8 @@
 """Routes for file history, permanent deletion (``/v1/forget``), snapshots and retention settings."""
 
 from contextlib import suppress
-from typing import Any
+from datetime import UTC, datetime
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from msgspec.structs import replace
@@ -10,6 +11,8 @@ from raftfs import models
 from raftfs.common.buckets import MalformedSetting
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
+from raftfs.common.relative_times import parse_relative_time
+from raftfs.common.revisions import REVISION_AS_TEXT
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AlreadyExists,
@@ -60,6 +63,8 @@ from raftfs.server.state.reads.housekeeping import read_cluster_settings
 from raftfs.server.state.rules import min_format_for_settings
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX
+
+_ANY_TIME: Final = datetime(2026, 1, 1, tzinfo=UTC)  # whether a name is valid must not depend on the clock
 
 
 class HistoryRoutes(RouteGroup):
@@ -213,17 +218,19 @@ class HistoryRoutes(RouteGroup):
     @operation(
         "GET /v1/snapshots",
         "List the snapshots.",
+        query=FRESHNESS_QUERY,
         responses={
             200: ResponseSpec("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)
         },
     )
     async def list_snapshots(self, request: Request) -> Response:
-        found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
+        found, _ = await self.service.files.query(None, parse_read_options(request), visible_snapshots)
         return json_response({"snapshots": [_snapshot_json(one) for one in found]})
 
     @json_write_endpoint(
         "POST /v1/snapshots",
         "Create a snapshot of the whole file tree, at the current or an earlier revision.",
+        text="The name of a new snapshot must not be a number, or a relative time such as `1d` or `today`.",
         body=models.SnapshotRequest,
         raises=(AlreadyExists, Pruned, ObjectLocked),
         responses={
@@ -232,11 +239,24 @@ class HistoryRoutes(RouteGroup):
         },
     )
     async def create_snapshot(self, request: Request, write: WriteOptions, body: models.SnapshotRequest) -> Response:
+        if _is_number_or_relative_time(body.name):
+            await self._require_existing_snapshot(body.name, request)
         expires_ms = None if body.expires_s is None else max(1, round(body.expires_s * 1000))
         command = command_from(SnapshotCreate, body, name=_check_snapshot_name(body.name), expires_ms=expires_ms)
         result = await self.service.proposer.write(command, write)
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
         return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
+
+    async def _require_existing_snapshot(self, name: str, request: Request) -> None:
+        """A snapshot's name wins over a time, so such a name would change what every client reads at that time. One
+        that exists already, also from a backup or a primary cluster, can still get a new expiry."""
+        found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
+        if not any(one.name == name for one in found):
+            raise InvalidRequest(
+                f"a snapshot cannot be named {name!r}, which means a revision or a relative time: use a name such as "
+                "before-import or 2026-12-01",
+                outcome="not_applied",
+            )
 
     @json_write_endpoint(
         "DELETE /v1/snapshots/{name}",
@@ -285,6 +305,15 @@ def _check_snapshot_name(name: str) -> str:
     if name.startswith(READ_HOLD_PREFIX):
         raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
     return name
+
+
+def _is_number_or_relative_time(name: str) -> bool:
+    with suppress(ValueError):
+        int(name)
+        return True
+    if REVISION_AS_TEXT.fullmatch(name):
+        return True
+    return parse_relative_time(name, _ANY_TIME) is not None
 
 
 def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAuthors) -> dict[str, Any]:

@@ -3,6 +3,9 @@
 import asyncio
 from typing import Any
 
+from raftfs import AsyncClient
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.state.commands import SnapshotCreate
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
@@ -109,3 +112,14 @@ async def test_invalid_history_requests_are_rejected_with_a_reason(api: ApiDrive
     for method, target, body, status, words in INVALID_REQUESTS:
         actual, problem = await api(method, target, body)
         assert (actual, words in problem["detail"]) == (status, True), (target, body, problem)
+
+
+async def test_existing_snapshot_named_like_a_relative_time_stays_usable(cluster: InProcessCluster) -> None:
+    async with AsyncClient(cluster.urls[0]) as client:
+        await client.write("/f", b"in the snapshot")
+        # As an earlier release created it, without the check of the route.
+        await cluster.nodes["n1"].service.proposer.write(SnapshotCreate("1d", None, None), WriteOptions())
+        await client.write("/f", b"later")
+        assert await client.read("/f", at="1d") == b"in the snapshot"
+        assert (await client.snapshots.create("1d", at="1d", expires_s=600)).expires_ms is not None
+        await client.snapshots.delete("1d")
