@@ -1,5 +1,7 @@
 """The check with which gateways, mounts, backups and replicators start. They have no fallbacks for older clusters."""
 
+from collections.abc import Callable
+
 from pydantic import BaseModel
 
 from raftfs.client.async_client import AsyncClient
@@ -14,10 +16,13 @@ class _Status(BaseModel):
     format: int | None = None
 
 
-async def require_served_format(client: AsyncClient, *, timeout: float | None = None) -> int:
+async def require_served_format(
+    client: AsyncClient, *, timeout: float | None = None, on_retry: Callable[[str], None] | None = None
+) -> int:
     """Return the cluster's active data format, which is ``UNDECIDED`` while a new cluster is being formed. Raises
     UpgradeUnfinished if the format is too old for this release. Any valid token suffices, and no quorum is needed."""
-    status = await client._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), _Status)
+    request = Request("GET", "/v1/cluster", timeout_s=timeout, on_retry=on_retry)
+    status = await client._fetch_json(request, _Status)
     active = FORMAT_VERSION_MIN if status.format is None else status.format
     if UNDECIDED < active < SERVED_FORMAT_MIN:
         raise UpgradeUnfinished(

@@ -2,18 +2,24 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
-from raftfs.errors import ConfigError
+from raftfs.errors import ConfigError, RaftfsError, Unavailable, UpgradeUnfinished
+lazy from raftfs.client.format_check import require_served_format
+lazy from raftfs.client.gateway_client import GatewayClient
+lazy from raftfs.client.options import Options
 lazy from raftfs.common.http.gateway_server import GatewayServer
 lazy from raftfs.common.net.addresses import is_loopback
 lazy from raftfs.common.net.tls import Credentials, frontend_credentials
+lazy from raftfs.common.workers import worker_index
 lazy from raftfs.config import FrontendTLS
 lazy from raftfs_cli.process.workers import ProcessOptions, serve_in_workers
+
+_FORMAT_CHECK_TIMEOUT_S: Final = 10.0
 
 Listen = Annotated[
     str, typer.Option(metavar="HOST:PORT", help="Address to listen on; :PORT means all IPv4 and IPv6 addresses.")
@@ -49,16 +55,33 @@ def load_tls_credentials(
     return None
 
 
-def serve_gateway(
-    create_server: Callable[[], GatewayServer], endpoints: Iterable[str], process: ProcessOptions
-) -> None:
-    """Run a gateway until a signal arrives. Each worker calls ``create_server``. ``endpoints`` are the cluster's URLs,
-    used only in the log."""
+def serve_gateway(create_server: Callable[[], GatewayServer], cluster: Options, process: ProcessOptions) -> None:
+    """Run a gateway until a signal arrives. Each worker calls ``create_server``. Raises UpgradeUnfinished."""
+
+    def check_and_create_server() -> GatewayServer:
+        if worker_index() == 0:  # the other workers start after it
+            asyncio.run(_check_data_format(cluster))
+        return create_server()
 
     async def wait_forever(running: GatewayServer) -> None:
         logging.getLogger(f"raftfs.{running.route}").info(
-            "%s, cluster endpoints: %s", running.describe(), ", ".join(endpoints)
+            "%s, cluster endpoints: %s", running.describe(), ", ".join(cluster.endpoints)
         )
         await asyncio.Event().wait()
 
-    serve_in_workers(create_server, wait_forever, process)
+    serve_in_workers(check_and_create_server, wait_forever, process)
+
+
+async def _check_data_format(cluster: Options) -> None:
+    """A gateway must also start while its cluster is down, and one for WebDAV needs no token of its own."""
+
+    def give_up(reason: str) -> None:
+        raise Unavailable(reason)
+
+    try:
+        async with GatewayClient._from_options(cluster) as client:
+            await require_served_format(client, timeout=_FORMAT_CHECK_TIMEOUT_S, on_retry=give_up)
+    except UpgradeUnfinished:
+        raise
+    except RaftfsError as error:
+        logging.getLogger("raftfs").info("the cluster's data format was not checked: %s", error.detail)

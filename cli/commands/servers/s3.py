@@ -133,7 +133,7 @@ def run(
             keys.gateway_store.avoid_local_member()
         return S3Server(config, keys)
 
-    serve_gateway(create_server, cluster.endpoints, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
+    serve_gateway(create_server, cluster, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
 
 
 def _local_replica(data_dir: Path) -> ReplicaReader:

@@ -58,4 +58,4 @@ def run(
         return WebdavServer(config, CallerAuthenticator(cluster, client))
 
     process = ProcessOptions("webdav", listen, workers, log_format, exit_with_stdin)
-    serve_gateway(create_server, cluster.endpoints, process)
+    serve_gateway(create_server, cluster, process)

@@ -21,7 +21,7 @@ ATIME: Final = "atime"
 CTIME: Final = "ctime"
 DEVICE: Final = "rdev"
 MOUNT_IDENTITY: Final = "inode"
-"""A random value that mounts keep while they modify a file in place; see ``mount.cache.identity_marks``."""
+"""A random value with which a mount creates a file; see ``mount.writeback.new_creation_mark``."""
 
 SYMLINK_TYPE: Final = "inode/symlink"
 """The content type of a file whose content is the target of a symbolic link."""

@@ -25,7 +25,6 @@ LEASE: Final = "Raftfs-Lease"
 META_PREFIX: Final = headers.META_PREFIX
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
-PARENT_EMPTY: Final = "Raftfs-Parent-Empty"  # a hint for the S3 gateway, from nodes up to release 0.4.1
 ACL_ONLY: Final = "Raftfs-Acl-Only"  # from the S3 gateway: only ACLs count; see ``has_public_acl``
 LIFECYCLE_VERSION: Final = "Raftfs-Lifecycle-Version"  # likewise; sent for a directory that has lifecycle rules
 CHECKS_S3_KEYS: Final = "Raftfs-Checks-S3-Keys"

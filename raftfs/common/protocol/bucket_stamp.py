@@ -18,12 +18,6 @@ def declares_encrypted_storage(stamp: str) -> bool:
     return _ENCRYPTED in stamp
 
 
-def data_format_of(stamp: str) -> int:
-    """Return the data format of the node that made the stamp, or 0 if there is no stamp."""
-    text = stamp.partition("-")[0]
-    return int(text) if text.isdecimal() else 0
-
-
 def confirms_origins(stamp: str, default_origins: Sequence[str]) -> bool:
     """Return True if these were the cluster's default CORS origins when the stamp was made."""
     return stamp.endswith(f"-{_digest_of(default_origins)}")

@@ -20,7 +20,7 @@ from raftfs import limits
 
 UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{22,64}")  # at least 16 random bytes, in base64
 MULTIPART_ID: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
-"""The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
+"""Gateways of earlier releases added the suffix to the ID of an upload with a lock."""
 
 _OWNER: Final = re.compile(r"raftfs-tmp-([1-9][0-9]{0,4})-[0-9a-f]{20}")
 _PART: Final = re.compile(rf"s3[bp]-({MULTIPART_ID.pattern})-([0-9]{{5}})-([0-9a-f]{{16}})")

@@ -17,7 +17,6 @@ from raftfs.interfaces.mount.content.budget import Budget
 from raftfs.interfaces.mount.content.unsaved_writer import UnsavedCopyStore
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.handlers.hard_links import HardLinkHandler
-from raftfs.interfaces.mount.handlers.legacy import LegacySupport
 from raftfs.interfaces.mount.handlers.metadata import MetadataHandlers
 from raftfs.interfaces.mount.handlers.namespace import NamespaceHandlers
 from raftfs.interfaces.mount.handlers.open_files import OpenFiles
@@ -63,7 +62,6 @@ class FileSystem:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._writeback = writeback = Writeback(view, unsaved, budget)
         self._metadata = MetadataHandlers(view, writeback)
-        self.legacy = LegacySupport(view, self._metadata)
         self._files = OpenFiles(view, locks, self._metadata, writeback, unsaved, disk_cache, budget)
         self._links = HardLinkHandler(view, self._files, writeback, locks)
         self._names = NamespaceHandlers(view, self._files, writeback, locks, self._links)
@@ -140,8 +138,6 @@ class FileSystem:
         return [
             self._start_due_saves,
             self._writeback.save_journals,
-            self.legacy.poll_format,
-            self.legacy.save_directory_mtimes,
             lambda: self._view.permissions.refresh(_PERMISSIONS_TTL_S),
         ]
 
@@ -180,7 +176,6 @@ class FileSystem:
         while True:
             await self._writeback.save_due_and_log_errors(is_final=True)
             await self._files.save_all(is_final=True)
-            await self.legacy.save_directory_mtimes(is_final=True)
             if not (self._writeback.has_unsaved() or self._files.has_saveable_changes()):
                 return
             await asyncio.sleep(_UNMOUNT_RETRY_DELAY_S)

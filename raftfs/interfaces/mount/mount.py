@@ -10,6 +10,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
+from raftfs.client.format_check import require_served_format
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
@@ -120,6 +121,7 @@ class Mount:
             store = await stack.enter_async_context(self._store)
             store.pinned_revision = await store._resolve_revision(self._revision, self._at)
             observed = await self._fetch_root_entry(store)
+            await require_served_format(store)  # only now, because a node that switches its format serves no reads
             if observed.entry.type != "directory":
                 raise ConfigError(f"{self._root_path} is a file: only a directory can be mounted")
             tree = InodeTable(self._root_path, observed)
@@ -147,7 +149,6 @@ class Mount:
             directory_locks = DirectoryLocks(view, locks, self._directory)
             local_copies = UnsavedCopyStore(unsaved, self._directory, self._budget, lock_name, store.bookmark_so_far)
             files = FileSystem(view, locks, directory_locks, local_copies, disk_cache, self._budget)
-            await files.legacy.poll_format()
             invalidator = CacheInvalidator(view)
             stack.callback(invalidator.close)
             stack.push_async_callback(view.kernel.name_expiry.close)

@@ -2,14 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager, copy_to_upload
@@ -34,7 +33,6 @@ from raftfs.errors import (
     ChunkUnavailable,
     Conflict,
     DeadlineExceeded,
-    IsADirectory,
     NotADirectory,
     NotFound,
     RaftfsError,
@@ -126,6 +124,10 @@ def _parse_ancestors_revision(response: NodeResponse) -> StoreRevision | None:
     return StoreRevision(responses.parse_int_header(response.headers, ANCESTORS_REVISION, str(response.url)))
 
 
+def _request_without_response_body(target: str, body: LockRequest | DelegationRequest) -> Request:
+    return replace(json_request("POST", target, body, None), ok_statuses=frozenset({204}))
+
+
 def _observe(entry: Entry, revision: StoreRevision, sent_s: float, response: NodeResponse) -> EntryAtRevision:
     received_s = asyncio.get_running_loop().time()
     return EntryAtRevision(entry, revision, sent_s, received_s, _parse_ancestors_revision(response))
@@ -150,10 +152,6 @@ class MountClient(AsyncClient):
 
     pinned_revision: StoreRevision | None = None
     """The revision that a point-in-time mount reads; None for the current state."""
-
-    has_fast_lookups = False
-    """True if the last lookup reported the ``ANCESTORS_REVISION``. Such a server needs no ``is_directory`` hint, and
-    reports that revision only without one."""
 
     # A program is blocked on each request, so latency matters most.
     _channel_profile = Profile(leader_reads=True, always_multiplexes=True, is_unattended=True)
@@ -192,16 +190,13 @@ class MountClient(AsyncClient):
                 parent_inode = responses.parse_int_header(headers, PARENT_INODE, url)
             if NAMES_REVISION in headers:
                 names_revision = StoreRevision(responses.parse_int_header(headers, NAMES_REVISION, url))
-            self.has_fast_lookups = ANCESTORS_REVISION in headers
             return LookupResult(observed, revision, parent_inode, names_revision, _parse_ancestors_revision(response))
 
         try:
             if self.pinned_revision is None and path != paths.ROOT:
                 target = encoding.file_url_path(path)
                 request = Request("HEAD", target, headers={LOOKUP: "true"}, ok_statuses=_LOOKUP_STATUSES)
-                with suppress(IsADirectory):  # from an older server
-                    return await self._transport.send(request, consume)
-                self.has_fast_lookups = False
+                return await self._transport.send(request, consume)
             entry = await self.read_entry(path, is_directory=path == paths.ROOT)
         except NotFound, NotADirectory:
             return LookupResult(None, self.pinned_revision)
@@ -297,15 +292,12 @@ class MountClient(AsyncClient):
             await stager.flush_last_batch()
         return group.add(name)
 
-    async def hold_slice(self, path: str, source: Slice, group: PrivateUploads) -> Held | Slice:
+    async def hold_slice(self, path: str, source: Slice, group: PrivateUploads) -> Held:
         """Return a part for the file at ``path`` that keeps a slice's data even if its source is deleted, and add its
-        upload to ``group``. An older server cannot do that, so the slice itself is returned."""
-        try:
-            async with PrivateUploads(self._transport, group.owner) as pending:
-                name = pending.add()
-                await copy_to_upload(self._transport, name, path, to_file_part(source))
-        except legacy.NO_COPY_TO_UPLOAD:
-            return source
+        upload to ``group``."""
+        async with PrivateUploads(self._transport, group.owner) as pending:
+            name = pending.add()
+            await copy_to_upload(self._transport, name, path, to_file_part(source))
         return Held(group.add(name))
 
     async def prepare_append(
@@ -361,9 +353,9 @@ class MountClient(AsyncClient):
         headers = encoding.condition_headers(if_match, lease=lease)
         return await self._transport.send(Request("DELETE", target, headers=headers, mutation=True), consume)
 
-    async def lock(self, target: FileLockTarget, lease: HeldLease, requested: RangeLock) -> StoreRevision | None:
-        """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
-        Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
+    async def lock(self, target: FileLockTarget, lease: HeldLease, requested: RangeLock) -> StoreRevision:
+        """Lock or unlock a byte range. Return the store's revision. Raise LeaseHeld if another owner has a
+        conflicting lock, or LeaseLost."""
         lease.check()
         return await self._post_and_return_revision(
             "/v1/locks",
@@ -378,7 +370,7 @@ class MountClient(AsyncClient):
             ),
         )
 
-    async def delegate(self, target: FileLockTarget, lease: HeldLease, number: int) -> StoreRevision | None:
+    async def delegate(self, target: FileLockTarget, lease: HeldLease, number: int) -> StoreRevision:
         """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
         body = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
         return await self._post_and_return_revision("/v1/delegations", body)
@@ -397,26 +389,20 @@ class MountClient(AsyncClient):
             ]
         )
         body = DelegationReturn(**target._asdict(), lease=lease.name, token=lease.token, number=number, locks=decided)
-        await self._post_and_return_revision("/v1/delegations/return", body)
+        await self._transport.send(_request_without_response_body("/v1/delegations/return", body), read_response)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
         request = Request("GET", "/v1/delegations", query={"lease": lease.name, "token": str(lease.token)})
         return (await self._fetch_json(request, DelegationList)).delegations
 
-    async def _post_and_return_revision(
-        self, target: str, body: LockRequest | DelegationRequest
-    ) -> StoreRevision | None:
-        """POST a request whose response has no body, and return the store's revision if the response has it."""
+    async def _post_and_return_revision(self, target: str, body: LockRequest | DelegationRequest) -> StoreRevision:
+        """POST a request whose response has no body, and return the store's revision."""
 
-        async def consume(response: NodeResponse) -> StoreRevision | None:
+        async def consume(response: NodeResponse) -> StoreRevision:
             await read_response(response)
-            if _REVISION_HEADER not in response.headers:
-                return None
             return responses.parse_store_revision(response.headers, str(response.url))
 
-        return await self._transport.send(
-            replace(json_request("POST", target, body, None), ok_statuses=frozenset({204})), consume
-        )
+        return await self._transport.send(_request_without_response_body(target, body), consume)
 
     async def list_locks(self, target: FileLockTarget) -> list[LockEntry]:
         query = {name: str(value) for name, value in target._asdict().items() if value is not None}

@@ -15,6 +15,7 @@ Until a file is saved, it has an inode number chosen by the mount, which it keep
 import asyncio
 import errno
 import logging
+import secrets
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,7 +26,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
 from raftfs.common import paths
 from raftfs.common.backoff import Backoff
-from raftfs.common.disk.file_attributes import CTIME, MTIME, time_text
+from raftfs.common.disk.file_attributes import CTIME, MOUNT_IDENTITY, MTIME, time_text
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     AlreadyExists,
@@ -36,7 +37,6 @@ from raftfs.errors import (
     RaftfsError,
     without_operation_index,
 )
-from raftfs.interfaces.mount.cache.identity_marks import have_same_mark
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.budget import Budget
@@ -239,7 +239,7 @@ class Writeback:
 
     def _touch_directory(self, directory: Inode) -> None:
         self._with_explicit_mtime.discard(directory)
-        self._view.touch_directory(directory)
+        directory.set_local_mtime(time.time_ns())
 
     async def prepare_to_change_directory(self, directory: Inode, *, sets_mtime: bool) -> None:
         """Keep the names that are still unsaved from replacing an mtime that a program is about to set."""
@@ -407,7 +407,7 @@ class Writeback:
         if node.is_directory and observed.entry.type == "directory":
             node.possible_names = None
             self._mark_saved(item, observed)
-        elif not node.is_directory and have_same_mark(node.entry.metadata, observed.entry.metadata):
+        elif not node.is_directory and _have_same_creation_mark(node.entry, observed.entry):
             self._mark_saved(item, observed)  # an earlier transaction whose response was lost saved it
         elif node.is_directory or observed.entry.type == "directory" or node in self._journals:
             self._discard_to_local_copy(
@@ -424,11 +424,8 @@ class Writeback:
     def _mark_saved(self, item: _BatchItem, observed: EntryAtRevision) -> None:
         node = item.node
         if (parent := node.parent) is not None:
-            if self._tree.has_format_6:  # the store's time of this change replaces the local one
-                self._tree.note_name_change(parent, observed.revision, None)
-                parent.note_times_outdated()  # its entry lacks that time even if it is from the same transaction
-            else:
-                parent.names_revision = max(parent.names_revision, observed.revision)
+            self._tree.note_name_change(parent, observed.revision, None)  # the store's time replaces the local one
+            parent.note_times_outdated()  # its entry lacks that time even if it is from the same transaction
         if node.content is None:
             node.mark_saved(observed, item.changes, self._tree.applied_revision)
         else:
@@ -565,3 +562,13 @@ def _add_create_operations(transaction: Transaction, item: _BatchItem) -> None:
         transaction.set_metadata(item.path, metadata)
     else:
         transaction.write(item.path, item.data, if_absent=True, content_type=entry.content_type, metadata=metadata)
+
+
+def new_creation_mark() -> dict[str, str]:
+    """Return random metadata for a new file, by which the mount recognizes it if the response to its save is lost."""
+    return {MOUNT_IDENTITY: str(secrets.randbits(52))}
+
+
+def _have_same_creation_mark(created: Entry, found: Entry) -> bool:
+    mark = created.metadata.get(MOUNT_IDENTITY)
+    return mark is not None and mark == found.metadata.get(MOUNT_IDENTITY)

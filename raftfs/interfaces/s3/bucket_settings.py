@@ -6,9 +6,8 @@ from typing import Any, Final, NamedTuple
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http import stamps
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, decode_setting, decode_versioning
-from raftfs.common.protocol.bucket_stamp import confirms_origins, data_format_of, declares_encrypted_storage
-from raftfs.compatibility.formats import Since
-from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError, Unauthorized
+from raftfs.common.protocol.bucket_stamp import confirms_origins, declares_encrypted_storage
+from raftfs.errors import Forbidden, NotADirectory, NotFound, RaftfsError, Unauthorized
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.interfaces.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
@@ -35,9 +34,9 @@ class BucketSettings(NamedTuple):
         return self.versioning.status is not None
 
     @property
-    def stores_version_ids(self) -> bool:
-        """Whether the nodes find and delete versions by their IDs."""
-        return data_format_of(self.stamp) >= Since.VERSION_IDS
+    def exists(self) -> bool:
+        """False for the defaults that stand for a missing bucket."""
+        return bool(self.stamp)
 
     @property
     def encryption_header(self) -> dict[str, str]:
@@ -45,7 +44,7 @@ class BucketSettings(NamedTuple):
         return {ENCRYPTION_HEADER: AES256} if declares_encrypted_storage(self.stamp) else {}
 
     def version_id_of(self, entry: StoredObject) -> str:
-        """Return the object's version ID, even if an older node has not sent it; "" without versioning."""
+        """Return the object's version ID, even if it was written before IDs were stored; "" without versioning."""
         if entry.type == "directory":  # it has no versions
             return NULL_ID if self.is_versioned else ""
         return self.versioning.version_id(entry.version_id or "", entry.contents_revision)
@@ -145,7 +144,7 @@ class BucketSettingsCache:
         if not confirms_origins(stamp, self._default_origins):
             try:
                 self._default_origins = await self._store.admin.cluster.cors()
-            except Forbidden, NoSuchRoute:  # NoSuchRoute: from a node of an older release
+            except Forbidden:
                 return []
             except RaftfsError as error:
                 raise to_s3_error(error) from None

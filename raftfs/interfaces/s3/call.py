@@ -1,6 +1,6 @@
 """The context of an authenticated S3 request, and the mapping of buckets and keys to paths."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
 from functools import cached_property, lru_cache
@@ -14,7 +14,6 @@ from raftfs.common.http import Response
 from raftfs.common.http.proxies import is_forwarded_from_https
 from raftfs.common.protocol.misses import Miss
 from raftfs.common.thread_pool import to_thread
-from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.interfaces.s3.auth.signature_v4 import ANONYMOUS_SIGNER, Signer
 from raftfs.interfaces.s3.body import VerifiedBody
@@ -60,9 +59,8 @@ class S3Call:
     """An authenticated request with everything that its handler needs.
 
     ``store`` uses the token of the request's access key, or is ``anonymous_store`` for an unsigned request. ``payload``
-    is the signed ``x-amz-content-sha256``. ``defer`` runs a coroutine in the background. ``receivers`` maps the name of
-    each notification receiver to the file that stores its delivery position. ``gateway_store`` uses the gateway's own
-    token.
+    is the signed ``x-amz-content-sha256``. ``receivers`` maps the name of each notification receiver to the file that
+    stores its delivery position. ``gateway_store`` uses the gateway's own token.
     """
 
     def __init__(
@@ -74,7 +72,6 @@ class S3Call:
         payload: str,
         buckets: BucketSettingsCache,
         settings: S3GatewaySettings,
-        defer: Callable[[Coroutine[None, None, None]], None],
         receivers: Mapping[str, DeliveryPositionFile],
         gateway_store: GatewayClient,
         probe: GatewayClient,
@@ -82,10 +79,9 @@ class S3Call:
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
         self.anonymous_store, self.receivers, self.gateway_store = anonymous_store, receivers, gateway_store
         self.probe = probe
-        self._signer, self._payload, self.defer = signer, payload, defer
+        self._signer = signer
+        self._payload = payload
         self.bucket, self.key = request.bucket, request.key
-        self.has_key_commands = gateway_store.data_format >= Since.KEY_COMMANDS
-        """Whether one command does each operation on a key. Otherwise ``operations.legacy`` takes several steps."""
         self.writes_public = False  # whether the version that this request creates gets the public flag
         self.grants: list[Grant] | None = None
         """Those of a restricted key, which may be outdated: only ``current_grants`` may decide what is revealed."""

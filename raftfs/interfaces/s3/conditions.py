@@ -11,7 +11,6 @@ from raftfs.common.http.conditions import (
     etag_matches_leniently,
     first_failed_condition,
     has_conditions,
-    last_modified,
     list_header,
     parse_http_date,
     split_etags,
@@ -25,7 +24,6 @@ from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.limits import FILE_BYTES_MAX
-from raftfs.models import Entry
 from raftfs.models.transactions import ObjectConditionRequest
 
 
@@ -73,19 +71,6 @@ class DeleteCondition(NamedTuple):
             return ObjectConditionRequest(etags=etags, other_etags=["*"])  # no object meets it
         modified_s = None if self.modified is None else int(self.modified.timestamp())
         return ObjectConditionRequest(etags=etags, size=size, modified_from_s=modified_s, modified_until_s=modified_s)
-
-    def check(self, entry: Entry | None) -> None:
-        """Raise PreconditionFailed unless the object meets the preconditions. A delete marker (None) meets none."""
-        if self == DeleteCondition():
-            return
-        if entry is None:
-            raise S3Error("PreconditionFailed")
-        if self.etag is not None and not _etag_matches(self.etag, entry):
-            raise S3Error("PreconditionFailed", Condition="If-Match")
-        if self.size not in (None, entry.size):
-            raise S3Error("PreconditionFailed", Condition="x-amz-if-match-size")
-        if self.modified not in (None, last_modified(entry.modified_ms)):
-            raise S3Error("PreconditionFailed", Condition="x-amz-if-match-last-modified-time")
 
 
 def _etag_matches(text: str, entry: StoredObject) -> bool:
@@ -142,19 +127,15 @@ def _date_header(headers: Headers, name: str) -> datetime | None:
     return parse_date(headers[name]) if name in headers else None
 
 
-async def write_condition(call: S3Call) -> WriteCondition:
-    """Return the store precondition for a write's conditional headers. If the nodes cannot compare the ETag, this
-    does, and may raise S3Error."""
+def write_condition(call: S3Call) -> WriteCondition:
+    """Return the store precondition for a write's conditional headers."""
     if_match = _etags_header(call.request.headers, "If-Match")
     if_none_match = list_header(call.request.headers, "If-None-Match")
     if if_none_match is not None:
         if if_match is not None or if_none_match.strip() != "*":
             raise not_implemented_error("If-None-Match with anything but *")
         return WriteCondition(if_absent=True)
-    condition = WriteCondition(if_etag=if_match)
-    if call.has_key_commands:
-        return condition
-    return await check_etag_now(call, condition)
+    return WriteCondition(if_etag=if_match)
 
 
 async def check_etag_now(call: S3Call, condition: WriteCondition) -> WriteCondition:

@@ -90,7 +90,7 @@ class S3FastPath:
         except S3Error:  # the slow path reports it
             return None
         client = self._keys.client_for_key(signer.access_key, signer.secret)
-        # An older node would not check the key at the barrier.
+        # A local read relies on the node to check the key at the barrier.
         local_reads = self._local_reads if self._keys.nodes_check_tokens else None
         get = _PendingGet(self, call, request, client, path, signer.secret, local_reads)
         prefers_local = local_reads is not None and self._prefers_local(local_reads, get.sent_s)

@@ -95,7 +95,7 @@ class S3FastWrites:
             return None
         call = self._new_call(request, signer, claim.payload)
         call.reject_unsupported_headers()
-        return call if call.has_key_commands else None
+        return call
 
     def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
         request = s3_call.request

@@ -1,8 +1,7 @@
 """The S3 gateway: authenticates each request, dispatches it to its operation, and turns errors into S3 responses."""
 
-import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -12,7 +11,6 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_request import StartedRead
 from raftfs.client.http.stamps import collecting_stamps
 from raftfs.common import http
-from raftfs.common.contexts import fresh_context
 from raftfs.common.http import HttpMetrics, Response
 from raftfs.common.http.fast_path import Continuation, FastPathCall
 from raftfs.errors import RaftfsError
@@ -37,7 +35,6 @@ from raftfs.models import KeyRestriction
 
 log = logging.getLogger(__name__)
 
-_DEFERRED_TASKS_MAX: Final = 100
 _LIVENESS_PATHS: Final = ("/livez", "/minio/health/live")
 _READINESS_PATHS: Final = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 HEALTH_PATHS: Final = (*_LIVENESS_PATHS, *_READINESS_PATHS)
@@ -74,7 +71,6 @@ class S3Gateway:
             S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),
         )
         self._admin_api = AdminApi(keys.gateway_store)
-        self._deferred_tasks: set[asyncio.Task[None]] = set()
 
     async def respond(self, raw: http.Request, pending_read: StartedRead | None = None) -> Response:
         """Handle a request, turning every error except the client's ConnectionError into a response. ``pending_read``
@@ -186,8 +182,6 @@ class S3Gateway:
             raise S3Error(
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."
             )
-        if not is_read and not self._keys.gateway_store.data_format:  # no key's secret has come with the format
-            await self._bucket_cache.read_current(bucket_path(request.bucket))
         call = self._build_request_context(request, ANONYMOUS_SIGNER, request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD)
         call.reject_unsupported_headers()
         if not is_read:
@@ -207,7 +201,6 @@ class S3Gateway:
         request.client.name = signer.access_key
         anonymous = self._keys.anonymous_store
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
-        defer = self._run_cleanup_in_background
         return S3Call(
             request,
             store,
@@ -216,7 +209,6 @@ class S3Gateway:
             payload,
             self._bucket_cache,
             self._settings,
-            defer,
             self._receivers,
             self._keys.gateway_store,
             self._keys.probe,
@@ -261,26 +253,8 @@ class S3Gateway:
             rules = [cors.default_rule(await self._bucket_cache.default_cors_origins(settings.stamp))]
         return dict(cors.response_headers(rules, request))
 
-    def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
-        """Run ``work`` in the background. Skip it if too much is pending: the leader then deletes that data."""
-        if len(self._deferred_tasks) >= _DEFERRED_TASKS_MAX:
-            work.close()
-            return
-
-        async def run() -> None:
-            with suppress(RaftfsError, S3Error):
-                await work
-
-        task = asyncio.create_task(run(), context=fresh_context())
-        self._deferred_tasks.add(task)
-        task.add_done_callback(self._deferred_tasks.discard)
-
-    async def close(self) -> None:
-        """Cancel all deferred cleanup."""
+    def close(self) -> None:
         self._admin_api.close()
-        for task in list(self._deferred_tasks):
-            task.cancel()
-        await asyncio.gather(*self._deferred_tasks, return_exceptions=True)
 
 
 def _is_health_check(request: S3Request) -> bool:

@@ -288,7 +288,7 @@ class LocalReads:
     async def _send_heartbeat(self) -> None:
         results, self._results = self._results, Counter()
         size, self._bytes = self._bytes, 0
-        with suppress(RaftfsError):  # the cluster is down, or of an older release; the counts are lost
+        with suppress(RaftfsError):  # the cluster is down; the counts are lost
             await self._store.report_local_reads(results, size)
             await self._renew_holds()
 

@@ -66,7 +66,7 @@ class S3Server(GatewayServer):
         gateway = S3Gateway(
             self._keys, settings, config.deadline_s, {each.name: each.position_file for each in notifiers}, local_reads
         )
-        stack.push_async_callback(gateway.close)
+        stack.callback(gateway.close)
         self.fast_path = gateway.fast_path
         return gateway
 

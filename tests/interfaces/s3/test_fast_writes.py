@@ -234,7 +234,7 @@ class ScriptedLeader:
     async def respond(self, request: Request) -> Response:
         if request.target.endswith("/s3"):
             self.secret_reads += 1
-            headers = {header_names.CHECKS_S3_KEYS: "true", header_names.DATA_FORMAT: "8"} if self.checks_keys else None
+            headers = {header_names.CHECKS_S3_KEYS: "true"} if self.checks_keys else None
             return json_response({"secret": SECRET}, headers=headers)
         if request.target == "/v1/cluster/leader":
             node = {"id": "n1", "url": self.url}

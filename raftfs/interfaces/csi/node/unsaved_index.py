@@ -45,8 +45,7 @@ class UnsavedIndex:
                 self._read_into(by_name, name)
             if (file := by_name.get(name)) is not None:
                 found.setdefault(file.record.mount, []).append(file)
-        # A copy also looks damaged while a mount of an older release is writing it.
-        self._by_name = {name: file for name, file in by_name.items() if file.record.state != "damaged"}
+        self._by_name = by_name
         return found
 
     def _read_into(self, by_name: dict[str, UnsavedFile], name: str) -> None:

@@ -16,8 +16,6 @@ from typing import Final
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
-from raftfs.interfaces.mount.cache.identity_marks import have_same_mark
 from raftfs.interfaces.mount.cache.inode_spill import InodeSpillStore, SpilledInode
 from raftfs.interfaces.mount.cache.inodes import PATH_ONLY_REVISION, Inode
 from raftfs.interfaces.mount.kernel import abi
@@ -39,7 +37,6 @@ def _resolve_merged_inode(node: Inode) -> Inode:
 class InodeTable:
     def __init__(self, root_path: str, observed: EntryAtRevision) -> None:
         self.root_path = root_path  # the path of the mounted directory in the store
-        self.store_format = 0  # the cluster's data format is at least this
         self._root_depth = len(paths.components(root_path))
         self._last_node_id = abi.ROOT_NODE_ID
         self.root = Inode(abi.ROOT_NODE_ID, None, "", observed)
@@ -59,16 +56,6 @@ class InodeTable:
         return (
             f"<InodeTable of {self.root_path}, {len(self._nodes)} numbers, changes known up to {self.applied_revision}>"
         )
-
-    @property
-    def has_format_6(self) -> bool:
-        """True if the store is known to keep the identity of files and the times of name changes."""
-        return self.store_format >= max(Since.FILE_IDENTITY, Since.DIRECTORY_TIMES)
-
-    @property
-    def has_holds_of_paths(self) -> bool:
-        """False if a read hold may keep the whole tree, which is too much for files that stay open for months."""
-        return self.store_format >= Since.HOLDS_OF_PATHS
 
     def __getitem__(self, node_id: int) -> Inode:
         """Return the inode with this node ID, or raise FuseError (ESTALE)."""
@@ -145,23 +132,17 @@ class InodeTable:
             return False
         if node.is_directory or old.file_id == entry.file_id or old.contents_revision == entry.contents_revision:
             return True
-        if node.writers or node.is_dirty:  # or their writes would go to an unlinked file, and be lost
-            return True
-        return not self.has_format_6 and have_same_mark(old.metadata, entry.metadata)
+        return bool(node.writers) or node.is_dirty  # or their writes would go to an unlinked file, and be lost
 
     def note_name_change(self, directory: Inode, revision: StoreRevision, time_ms: int | None) -> None:
         """Record that a directory has gained or lost a name at ``revision``. ``time_ms``: the store's time of that
         change. If it is unknown, the directory is refetched before its attributes are shown again."""
-        if self.has_format_6 and directory.parent is not None:
+        if directory.parent is not None:
             directory.parent.note_child_changed(revision)  # older listings have an outdated mtime for it
         if revision <= directory.names_revision:
             return
         directory.names_revision = revision
         time_ns = time.time_ns() if time_ms is None else time_ms * 10**6
-        if not self.has_format_6:
-            if directory.entry.revision < revision:  # otherwise its metadata already has the time
-                directory.set_local_mtime(max(directory.names_changed_ns, time_ns))
-            return
         directory.has_local_mtime = False
         if directory.observed.revision >= revision:
             directory.names_changed_ns = 0

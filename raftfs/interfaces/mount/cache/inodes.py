@@ -173,7 +173,7 @@ class Inode:
         self.pending_metadata: MetadataChanges = {}
         # For directories: when a name last changed, if that is later than ``entry`` says; otherwise 0.
         self.names_changed_ns = 0
-        # True if the store has not recorded that change: the name is not saved yet, or the format is older than 6.
+        # True if the store has not recorded that change, because the name is not saved yet.
         self.has_local_mtime = False
         # For directories: the revision of the last known name change. Older responses about a name may be outdated.
         self.names_revision = StoreRevision(0)

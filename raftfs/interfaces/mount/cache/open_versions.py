@@ -109,8 +109,7 @@ class OpenVersions:
         return [one for path in affected for one in self._current[path] if one.address.revision < event.revision]
 
     def _hold(self, version: OpenVersion, address: Address, holds: ReadHolds) -> None:
-        if self._tree.has_holds_of_paths:
-            holds.add(address.path, address.revision)
+        holds.add(address.path, address.revision)
         version.holds[address] = holds
 
     def _track(self, version: OpenVersion) -> None:

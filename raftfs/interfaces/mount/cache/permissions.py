@@ -11,7 +11,6 @@ import os
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final
 
-from raftfs.client.api import legacy
 from raftfs.common import buckets, paths, permissions
 from raftfs.errors import Forbidden, Unauthorized
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
@@ -94,8 +93,6 @@ class WritePermissions:
             grants: list[Grant]
             try:
                 grants = (await self._store.auth.whoami()).grants
-            except legacy.NO_WHOAMI:
-                return
             except Unauthorized, Forbidden:
                 grants = []
                 self.is_rejected = True

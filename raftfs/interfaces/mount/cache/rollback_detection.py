@@ -15,7 +15,6 @@ from functools import cached_property
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.client.api import legacy
 from raftfs.client.http.channel import Channel
 from raftfs.client.http.request import Request
 from raftfs.client.http.transport import Consumer, Transport
@@ -129,11 +128,10 @@ class RollbackGuardedClient(MountClient):
         _enclosing_check.set(self._verify_task)
         sent_s, newest = _now_s(), self._newest_revision
         try:
-            with suppress(*legacy.NO_TIMELINES):  # during a rolling upgrade
-                position = await self.history.bookmark(self._position)
-                if position.revision < newest:
-                    raise Diverged.at(newest, position.revision)
-                self._advance_bookmark(position)
+            position = await self.history.bookmark(self._position)
+            if position.revision < newest:
+                raise Diverged.at(newest, position.revision)
+            self._advance_bookmark(position)
             self._verified_s = sent_s
             self._verify_latency_s = _now_s() - sent_s
         except Diverged as error:

@@ -3,7 +3,6 @@
 import asyncio
 import errno
 import stat
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
@@ -81,7 +80,6 @@ class CachedView:
         self.access_guard = AccessGuard(tree, validator, self.kernel, self.name_guard, self.refresh)
         self._prefetcher = LookupPrefetcher(store, tree, validator)
         # Called with a directory after a local name change, if the store's format does not record its time.
-        self.on_unrecorded_name_change: Callable[[Inode], None] = lambda directory: None
 
     def _invalidate_all_attributes(self) -> None:
         self.kernel.revoke_all()
@@ -247,7 +245,7 @@ class CachedView:
         revision = found.revision if found.ancestors_revision is None else found.ancestors_revision
         if revision is not None:
             await self.access_guard.validate_directories(parent, revision)
-        else:  # an older server reports no revision for a missing name
+        else:  # an error response, such as that for a path below a file, has no revision
             await self.access_guard.validate(parent)
 
     async def _look_up_and_note_revision(self, path: str) -> LookupResult:
@@ -297,14 +295,6 @@ class CachedView:
         self.validator.note_local_change_revisions(first, last)
         for parent in parents:
             self.tree.note_name_change(parent, StoreRevision(last), time_ms)
-            if not self.tree.has_format_6:
-                self.touch_directory(parent)
-
-    def touch_directory(self, directory: Inode) -> None:
-        """Set a directory's mtime to now, after a local name change that the store has not recorded."""
-        directory.set_local_mtime(time.time_ns())
-        if not self.tree.has_format_6:
-            self.on_unrecorded_name_change(directory)
 
     # Attributes
 
@@ -381,9 +371,8 @@ class CachedView:
     async def refresh(self, node: Inode) -> bool:
         """Refetch an inode's entry, following any renames. Return False if the file no longer has a name."""
         while (path := self.tree.path(node)) is not None:
-            needs_hint = node is self.tree.root or not self.store.has_fast_lookups
             try:
-                observed = await self.store.read_entry(path, is_directory=node.is_directory and needs_hint)
+                observed = await self.store.read_entry(path, is_directory=node is self.tree.root)
             except NotFound, NotADirectory:
                 await self.detach_unless_moved(node, path)
                 continue

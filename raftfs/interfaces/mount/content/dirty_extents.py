@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from raftfs.client import Held, Slice
+from raftfs.client import Held
 from raftfs.interfaces.mount.content.unlinked_data import SpillFile
 
 EXTENT_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -42,11 +42,11 @@ class BufferedExtent:
 
 @dataclass(slots=True, eq=False)
 class RemoteExtent:
-    """New data that the store already has, as an upload or a slice of another file. It is never split."""
+    """New data that the store already has, as an upload. It is never split."""
 
     start: int
     stop: int
-    part: Held | Slice
+    part: Held
 
 
 @dataclass(slots=True, eq=False)
@@ -148,7 +148,7 @@ class DirtyExtents:
         self.buffered_bytes += len(data)
         self._min_size = max(self._min_size, start + len(data))
 
-    def insert_remote_extent(self, start: int, length: int, part: Held | Slice) -> None:
+    def insert_remote_extent(self, start: int, length: int, part: Held) -> None:
         self._extents.insert(self._remove_range(start, start + length), RemoteExtent(start, start + length, part))
         self._min_size = max(self._min_size, start + length)
 
@@ -176,8 +176,7 @@ class DirtyExtents:
 
     def upload_names(self) -> set[str]:
         """Return the names of the uploads that hold the data of remote extents."""
-        parts = (extent.part for extent in self._extents if isinstance(extent, RemoteExtent))
-        return {part.upload for part in parts if isinstance(part, Held)}
+        return {extent.part.upload for extent in self._extents if isinstance(extent, RemoteExtent)}
 
     def spill_to_file(self, file: SpillFile) -> None:
         """Move buffered data to a temporary file. After an OSError, the data is still in memory."""

@@ -37,7 +37,6 @@ from raftfs.errors import (
     TooLarge,
     UploadNotFound,
 )
-from raftfs.interfaces.mount.cache.identity_marks import existing_or_new_mark
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.open_versions import OpenVersions
@@ -442,7 +441,7 @@ class FileContent:
         node, is_in_place = self._node, self._dirty.has_in_place_changes and self._pending_append is None
         if is_in_place and self._dirty.discards_stored_data:  # the end is known, so one version can have everything
             self._dirty.convert_appends_to_writes(self._version.entry.size)
-        changes: MetadataChanges = {**existing_or_new_mark(node.metadata), **node.pending_metadata}
+        changes: MetadataChanges = dict(node.pending_metadata)
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these
             changes[MODE] = node.metadata[MODE]
         try:
@@ -631,7 +630,7 @@ class FileContent:
         appends = []
         for extent in extents[1:]:
             size = extent.stop - extent.start
-            if isinstance(extent, RemoteExtent) and isinstance(extent.part, Held):
+            if isinstance(extent, RemoteExtent):
                 appends.append(AppendOperation(path=path, upload=extent.part.upload, size=size, create=False))
             elif isinstance(extent, BufferedExtent) and extent is last and size <= limits.INLINE_BYTES_MAX:
                 appends.append(AppendOperation(path=path, data=bytes(extent.data), create=False))

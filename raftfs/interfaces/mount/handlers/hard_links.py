@@ -10,7 +10,6 @@ from raftfs.common.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.interfaces.mount.cache import replies
-from raftfs.interfaces.mount.cache.identity_marks import new_mark
 from raftfs.interfaces.mount.cache.inodes import Inode, InodeContent, decode_file_name
 from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.handlers.open_files import OpenFiles
@@ -70,7 +69,7 @@ class HardLinkHandler:
             transaction = Transaction()
             transaction.copy(origin, path, if_match=source.entry.revision)
             mtime, ctime = time_text(replies.file_times(source).mtime_ns), time_text(time.time_ns())
-            transaction.set_metadata(path, {**new_mark(), MTIME: mtime, CTIME: ctime})
+            transaction.set_metadata(path, {MTIME: mtime, CTIME: ctime})
             try:
                 return await self._store._commit(transaction, lease=self._locks.lease_for_paths(path))
             except (PreconditionFailed, NotFound, NotADirectory) as error:

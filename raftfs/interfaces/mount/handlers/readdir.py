@@ -132,7 +132,7 @@ class OpenDirectory:
         listing = self._view.listings.get(self._node)
         if check is None or listing is None:
             return None
-        if check.names_revision is not None and self._tree.has_format_6:
+        if check.names_revision is not None:
             is_current = check.names_revision <= listing.revision
         else:
             is_current = check.revision <= self._tree.applied_revision
@@ -147,7 +147,7 @@ class OpenDirectory:
         self._cursor, self._revision = page.next, page.revision
         if page.next is None:
             self._holds.release()
-        elif self._tree.has_holds_of_paths:
+        else:
             self._holds.add(self._path, page.revision)
         first_offset = self._page_offset + len(self._entries)
         dirents = [_to_dirent(entry, offset) for offset, entry in enumerate(page.entries, first_offset)]

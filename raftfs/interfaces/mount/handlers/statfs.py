@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import limits
-from raftfs.errors import DeadlineExceeded, Forbidden, NoSuchRoute, NotADirectory, NotFound, Unavailable
+from raftfs.errors import DeadlineExceeded, Forbidden, NotADirectory, NotFound, Unavailable
 from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.abi import FuseRequest
 from raftfs.interfaces.mount.kernel.channel import Reply
@@ -72,7 +72,7 @@ class StatfsHandler:
                 return
             try:
                 self._quota = await self._store.admin.quotas.show(self._path)
-            except Forbidden, NoSuchRoute, NotFound, NotADirectory:  # no quota that this mount can know of
+            except Forbidden, NotFound, NotADirectory:  # no quota that this mount can know of
                 self._quota = None
             self._quota_fetched_s = time.monotonic()
 
@@ -83,9 +83,6 @@ class StatfsHandler:
             status = await self._store.admin.cluster.status()
             total = status.total_bytes or 0
             free = status.free_bytes or 0
-            if status.total_bytes is None:  # older servers do not report it; use what fits on every disk
-                total = min((one.total_bytes for one in status.members if one.total_bytes is not None), default=0)
-                free = min((one.free_bytes for one in status.members if one.free_bytes is not None), default=0)
             self._capacity = _Capacity(total // _BLOCK_BYTES, min(free, total) // _BLOCK_BYTES)
             self._capacity_fetched_s = time.monotonic()
 

@@ -153,7 +153,7 @@ class Delegations:
 
     async def _request_delegation(self, target: FileLockTarget, file: _FileLockState) -> StoreRevision | None:
         """Request a file's delegation, and return the store's revision. Return None if the request is rejected, which
-        includes older servers and missing write permission."""
+        includes missing write permission."""
         self._known_numbers.add(number := next(self._next_numbers))
         try:
             revision = await self._store.delegate(target, self.lease, number)

@@ -19,7 +19,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.client.api import legacy
 from raftfs.errors import Forbidden, LeaseHeld, RaftfsError, Unauthorized
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.view import CachedView
@@ -168,7 +167,7 @@ class _DirectoryLock:
             if self._lease_and_target is None or self._lease_and_target[0] is not delegations:
                 if self._node.entry.inode is None:
                     await self._view.refresh(self._node)
-                self._lease_and_target = delegations, await self._locks.resolve_lock_target(self._node)
+                self._lease_and_target = delegations, self._locks.resolve_lock_target(self._node)
             target = self._lease_and_target[1]
             is_waiting = _WAITER_LOCK in delegations.locks_of(target, _WAITER_LOCK.owner)
             try:
@@ -180,8 +179,6 @@ class _DirectoryLock:
             self._has_token = True
             if is_waiting:
                 await delegations.lock(target, _WAITER_LOCK._replace(kind="none"))
-        except legacy.NO_LOCKS:
-            self._warn("directory locks exclude only programs on this machine: upgrade the cluster to share them")
         except Unauthorized, Forbidden, FuseError:
             return self._has_token or await self._may_lock_locally_after_denial()
         except RaftfsError:  # another machine holds the lock, or may hold it

@@ -38,7 +38,6 @@ from raftfs.interfaces.mount.locking.delegations import Delegations
 log = logging.getLogger(__name__)
 
 _LEASE_TTL_S: Final = 15.0
-_FORMAT_CHECK_INTERVAL_S: Final = 10.0  # between checks whether an upgraded cluster can lock by inode
 _BACKOFF_S_MIN, _BACKOFF_S_MAX = 0.01, 0.3  # while another owner holds the lock
 _FLOCK_OFFSET: Final = 2**63 - 2
 """An offset past the end of every file. ``flock`` locks this one byte, which represents the whole file."""
@@ -123,8 +122,6 @@ class FileLockManager:
         self._lease: AsyncLease | None = None
         self._delegations: Delegations | None = None  # of this lease
         self._lease_mutex = asyncio.Lock()
-        # Whether the cluster can lock by inode, and when that was last checked.
-        self._can_lock_by_inode, self._format_checked_s = False, float("-inf")
         # Files with at least one holder, by ``_file_key`` and by each of their ``paths``.
         self._files: dict[int, _LockedFile] = {}
         self._by_path: dict[str, set[_LockedFile]] = {}
@@ -137,24 +134,19 @@ class FileLockManager:
     def __repr__(self) -> str:
         return f"<FileLockManager on {len(self._files)} files, under {self._lease}>"
 
-    async def resolve_lock_target(self, node: Inode) -> FileLockTarget:
-        now_s = asyncio.get_running_loop().time()
-        if not self._can_lock_by_inode and now_s > self._format_checked_s + _FORMAT_CHECK_INTERVAL_S:
-            # Both came with format 5.
-            self._can_lock_by_inode = (await self._store.history.bookmark()).timeline is not None
-            self._format_checked_s = now_s
+    def resolve_lock_target(self, node: Inode) -> FileLockTarget:
         if (file := self._files.get(_file_key(node))) is not None and file.target.inode is None:
             return file.target
         path = self._tree.path(node)
         entry = node.entry
         if entry.inode is None and path is None:  # deleted before it was saved, so no other machine knows it
             return FileLockTarget(paths.join(self._lease_name(), str(node.node_id)))
-        if entry.inode is None or not self._can_lock_by_inode:
+        if entry.inode is None:
             return FileLockTarget(path or entry.path)
         return FileLockTarget(path or entry.path, entry.inode, node.observed.revision)
 
     async def getlk_reply(self, node: Inode, request: FuseRequest) -> bytes:
-        call, target = _parse_lock_call(request), await self.resolve_lock_target(node)
+        call, target = _parse_lock_call(request), self.resolve_lock_target(node)
         self._reject_if_fenced(node)
         locks, file = await self.list_locks(target), self._files.get(_file_key(node))
         if self._is_wal_used_elsewhere(node, call.lock, locks):
@@ -233,7 +225,7 @@ class FileLockManager:
 
     async def _attempt_lock(self, node: Inode, call: _FileLockCall) -> FileLockGrant | None:
         """Make one attempt at a program's lock call. Raise LeaseHeld if another owner has a conflicting lock."""
-        target, key = await self.resolve_lock_target(node), _file_key(node)
+        target, key = self.resolve_lock_target(node), _file_key(node)
         file = self._files.setdefault(key, _LockedFile(key, target))
         if target.key == file.target.key:
             file.target = target

@@ -33,8 +33,8 @@ class AccessKeyCache:
     credentials. Without credentials, the cluster has no access control.
 
     Revocation takes effect with the next request. If ``nodes_check_tokens``, the nodes reject the requests of a revoked
-    key's client, so secrets can be cached. Otherwise (older nodes without access control, or nodes that ignore the
-    gateway's credentials) every request waits for a linearizable read of the secret, sent after the request arrived.
+    key's client, so secrets can be cached. Otherwise (nodes that ignore the gateway's credentials) every request
+    waits for a linearizable read of the secret, sent after the request arrived.
 
     Temporary keys come and go, so a key is evicted ``idle_s`` after its last lookup. Its requests continue.
     """

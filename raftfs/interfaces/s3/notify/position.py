@@ -12,7 +12,6 @@ import msgspec
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.remote_sync import fetch_cluster_id
@@ -86,10 +85,9 @@ class DeliveryPositionFile:
 
     async def _bookmark_at_standby_promotion(self, now: Bookmark) -> Bookmark:
         """Return the point at which this cluster was promoted from standby, or ``now`` if it never was."""
-        with suppress(*legacy.NO_REPLICATION):
-            status = await self._store._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
-            if status.marker is not None and not status.is_read_only:
-                return await self._store._bookmark_at(max(status.shown, self._read_only_revision))
+        status = await self._store._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
+        if status.marker is not None and not status.is_read_only:
+            return await self._store._bookmark_at(max(status.shown, self._read_only_revision))
         return now
 
     async def _read(self) -> tuple[DeliveryPosition | None, FileRevision | None]:

@@ -82,7 +82,7 @@ def _may_assume(call: S3Call, operation: S3Operation, known: KnownGrants) -> boo
     """Return True if the operation can start with the grants that the key had at an earlier request."""
     if operation.check == "first":
         return False
-    if operation.check == "digest" and not (known.digest and call.has_key_commands):  # an older leader would ignore it
+    if operation.check == "digest" and not known.digest:
         return False
     try:
         return operation.on == "items" or all(_is_met(need, known.identity.grants) for need in _needs(call, operation))

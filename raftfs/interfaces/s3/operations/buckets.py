@@ -16,8 +16,7 @@ from raftfs.interfaces.s3 import cors
 from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.interfaces.s3.notify import rules as notifications
-from raftfs.interfaces.s3.operations import forced_deletion, legacy_format_5, public_access
-from raftfs.interfaces.s3.operations.legacy import bucket_creation, bucket_shares
+from raftfs.interfaces.s3.operations import forced_deletion, public_access
 from raftfs.interfaces.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
@@ -117,8 +116,6 @@ async def create_bucket(call: S3Call) -> Response:
         settings["ownership"] = ownership
     wants_lock = lock_headers.wants_bucket_lock(call.request)
     wants_acl = call.request.header("x-amz-acl") == PUBLIC_READ
-    # First, or a failure in between would leave a bucket with the public access of an earlier one of this name.
-    await bucket_shares.end_public_access_if_missing(call)
     try:
         await _create_directory(call, settings, wants_lock=wants_lock)
     except errors.AlreadyExists, errors.PreconditionFailed:
@@ -154,9 +151,6 @@ async def _require_same_bucket(call: S3Call, settings: BucketChanges, *, wants_l
 
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
-    if not call.has_key_commands:
-        await bucket_creation.create_directory(call, settings, wants_lock=wants_lock)
-        return
     if not wants_lock:
         settings = {**settings, "expendable_history": True}
     changes = Transaction()
@@ -182,8 +176,8 @@ async def delete_bucket(call: S3Call) -> Response:
         return await forced_deletion.delete_bucket(call)
     remove = RemoveOperation(path=call.bucket_path, type="directory")
     try:
-        if call.has_key_commands:  # a key that is written and deleted during the search would leave versions
-            remove.unchanged_since = (await locate(call.for_lookups().store, call.bucket_path)).at
+        # A key that is written and deleted during the search would leave versions.
+        remove.unchanged_since = (await locate(call.for_lookups().store, call.bucket_path)).at
         settings = await call.bucket_settings_for(call.bucket_path)
         if settings.is_versioned and await bucket_has_versions(call.for_lookups(), settings):
             raise S3Error(
@@ -198,8 +192,6 @@ async def delete_bucket(call: S3Call) -> Response:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except errors.NotFound, errors.NotADirectory:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    with already_applied("The bucket was deleted"):
-        await bucket_shares.end_public_access_if_missing(call)
     return Response(status=204)
 
 
@@ -235,16 +227,11 @@ async def _read_setting(call: S3Call, name: str) -> Any:
 
 async def _configure(call: S3Call, **setting: Unpack[BucketChanges]) -> None:
     """Change one setting of the bucket."""
-    directory = await stat_bucket(call)
+    await stat_bucket(call)
     try:
-        try:
-            await call.store.buckets.set(call.bucket, **setting)
-        except errors.UpgradeUnfinished:
-            await legacy_format_5.configure_bucket(call, directory, setting)
+        await call.store.buckets.set(call.bucket, **setting)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    except errors.PreconditionFailed:
-        raise S3Error("OperationAborted") from None
     except errors.ObjectLocked:
         raise S3Error("InvalidBucketState", "Versioning cannot be suspended in a bucket with object lock") from None
 

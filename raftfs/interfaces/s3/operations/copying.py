@@ -25,7 +25,6 @@ from raftfs.interfaces.s3.operations.copy_request import (
     source_version_header,
     write_in_place,
 )
-from raftfs.interfaces.s3.operations.legacy import copies
 from raftfs.interfaces.s3.operations.object_versions import can_exist
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
@@ -54,8 +53,6 @@ async def copy_object(call: S3Call) -> Response:
 async def _copy(call: S3Call, request: CopyRequest) -> CopiedObject:
     if call.is_directory_key:
         return await _copy_to_directory_key(call, request)
-    if not call.has_key_commands:
-        return await copies.copy(call, request)
     if request.source.key.endswith("/"):
         return await _copy_from_directory_key(call, request)
     return await _copy_version(call, request)
@@ -73,7 +70,7 @@ async def _copy_response(call: S3Call, copied: CopiedObject) -> Response:
 
 
 async def _copy_version(call: S3Call, request: CopyRequest) -> CopiedObject:
-    condition = await write_condition(call)
+    condition = write_condition(call)
     body = await _build_body(call, request, condition)
     try:
         return await _send(call, request, body)
@@ -127,15 +124,12 @@ async def _send(call: S3Call, request: CopyRequest, body: CopyVersionRequest) ->
                 raise SourceChanged from None
             if isinstance(error, errors.NotFound | errors.PreconditionFailed):
                 await request.source.locate(call)  # raises S3's exact error if the source is the cause
-            if not isinstance(error, errors.NoSuchRoute):
-                raise
-    call.has_key_commands = False  # an older frontend is in between
-    return await copies.copy(call, request)
+            raise
 
 
 async def _copy_from_directory_key(call: S3Call, request: CopyRequest) -> CopiedObject:
     found = await request.source.locate(call)
-    condition = await write_condition(call)
+    condition = write_condition(call)
     content_type, metadata = await request.attributes_of_copy(found)
     await public_access.prepare_acl_before_write(call)
     source_version_id = await request.source.version_id(call, found.entry)
@@ -147,7 +141,7 @@ async def _copy_from_directory_key(call: S3Call, request: CopyRequest) -> Copied
 
 async def _copy_to_directory_key(call: S3Call, request: CopyRequest) -> CopiedObject:
     found = await request.source.locate(call)
-    condition = await check_etag_now(call, await write_condition(call))
+    condition = await check_etag_now(call, write_condition(call))
     if found.entry.size:
         raise writing.directory_with_content_error(call)
     content_type, metadata = await request.attributes_of_copy(found)

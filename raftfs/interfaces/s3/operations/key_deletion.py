@@ -1,14 +1,12 @@
 """Sends the keys of a request to the leader, which authorizes and deletes them, and translates its results."""
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from typing import Final
 
 from raftfs import errors, limits
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import S3Call, object_path
 from raftfs.interfaces.s3.operations.delete_items import Deleted, DeleteItem, Outcome
-from raftfs.interfaces.s3.operations.legacy import key_deletes, key_writes
 from raftfs.interfaces.s3.operations.object_versions import (
     can_exist,
 )
@@ -22,13 +20,6 @@ _BATCH_BYTES_MAX: Final = limits.JSON_BODY_BYTES_MAX - 1024  # leaves room for t
 async def delete_items(call: S3Call, items: Sequence[DeleteItem]) -> list[Outcome]:
     """Return the outcome of each item. Those of one key must be consecutive. Raises S3Error if the bucket is missing,
     and RaftfsError if the whole request fails."""
-    if call.has_key_commands:
-        with suppress(*key_writes.NO_KEY_ROUTES):
-            return await _delete_items(call, items)
-    return await key_deletes.delete_items(call, items)
-
-
-async def _delete_items(call: S3Call, items: Sequence[DeleteItem]) -> list[Outcome]:
     outcomes = dict[int, Outcome]()
     waiting = dict[int, KeyToDelete]()
     for number, item in enumerate(items):

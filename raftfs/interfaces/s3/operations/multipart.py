@@ -19,7 +19,7 @@ from raftfs.common.http.request import is_digits
 from raftfs.common.net.tokens import make_upload_name
 from raftfs.common.protocol.upload_names import MULTIPART_ID, PartNames, multipart_name
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import Conflict, Pruned, RaftfsError, UploadNotFound
+from raftfs.errors import Conflict, Pruned, RaftfsError
 from raftfs.interfaces.s3.call import (
     OWNER_ELEMENT,
     PARTS_MAX,
@@ -32,9 +32,8 @@ from raftfs.interfaces.s3.call import (
 from raftfs.interfaces.s3.conditions import check_etag_now, parse_date, write_condition
 from raftfs.interfaces.s3.operations import public_access
 from raftfs.interfaces.s3.operations.copy_request import CopySourceObject, download_and_checksum, source_version_header
-from raftfs.interfaces.s3.operations.legacy import copies
 from raftfs.interfaces.s3.operations.listing import KeyEncoder
-from raftfs.interfaces.s3.operations.writing import NewVersion, compose, directory_with_content_error
+from raftfs.interfaces.s3.operations.writing import compose, directory_with_content_error
 from raftfs.interfaces.s3.protocol import attributes, checksums
 from raftfs.interfaces.s3.protocol.attributes import Checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
@@ -114,7 +113,7 @@ async def _iter_multipart_uploads(
     async for entry in _iter_unfinished_uploads(call, multipart_name(id), path):
         if settings is None:  # after the listing, which has the stamp that saves a request
             settings = await call.bucket_settings_for(call.bucket_path)
-        if entry.metadata.get(_BUCKET_KEY) not in (None, str(settings.created_ms)):  # None: before release 0.4.1
+        if entry.metadata.get(_BUCKET_KEY) not in (None, str(settings.created_ms)):  # None: in an old upload
             continue
         upload = _decode_multipart_upload(entry)
         key = entry.path[len(call.bucket_path) + 1 :] + ("/" if attributes.DIRECTORY_FLAG in entry.metadata else "")
@@ -150,7 +149,7 @@ async def _load_parts(call: S3Call, upload: str) -> dict[int, UploadedPart]:
 def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
     fields = entry.metadata
     part, sums = FilePart.model_validate_json(fields["part"]), Checksums(*fields["sums"].split(" "))
-    if "version" in fields:  # gateways before 0.4.0 record a copied part as a reference to its source
+    if "version" in fields:  # in an old upload, a copied part is a reference to its source
         part.version = FileRevision(int(fields["version"]))
     return UploadedPart(int(fields["number"]), int(fields["size"]), sums, part, int(fields["made"]), entry.expires_ms)
 
@@ -183,11 +182,11 @@ async def create_upload(call: S3Call) -> Response:
     await call.require_bucket()
     if created_ms := (await call.bucket_settings_for(call.bucket_path)).created_ms:
         metadata[_BUCKET_KEY] = str(created_ms)
-    await check_etag_now(call, await write_condition(call))
+    await check_etag_now(call, write_condition(call))
     name = make_upload_name()
     if call.requested_lock is not None:
         await call.require_object_lock()
-        name, metadata[_LOCK_KEY] = f"{name}L", call.requested_lock.model_dump_json()
+        metadata[_LOCK_KEY] = call.requested_lock.model_dump_json()
     with translate_write_errors(call.key):
         await call.store.create_upload(multipart_name(name), call.path, metadata)
     content = {"Bucket": call.bucket, "Key": call.key, "UploadId": name}
@@ -404,18 +403,14 @@ async def abort_upload(call: S3Call) -> Response:
         created = datetime.fromtimestamp(upload.created_ms // 1000, UTC)
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
-    try:
-        await call.store.abort_multipart(upload.id)  # unless this succeeds, the upload can still be completed
-    except UploadNotFound:
-        if call.has_key_commands:  # a completion came first; older nodes also report this to a repeated request
-            raise
+    await call.store.abort_multipart(upload.id)  # unless this succeeds, the upload can still be completed
     with suppress(S3Error):  # the upload has ended
         await _discard_upload_parts(call, upload.id)
     return Response(status=204)
 
 
 async def _discard_upload_parts(call: S3Call, upload: str) -> None:
-    """Delete the parts of a completed or aborted upload. The leader aborts any that this misses."""
+    """Delete the parts of an aborted upload. The leader aborts any that this misses."""
     names = [
         entry.name for kind in ("s3p", "s3b") async for entry in _iter_unfinished_uploads(call, f"{kind}-{upload}-")
     ]
@@ -436,7 +431,7 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
     upload = await _get_requested_upload(call)
     if not any(header in call.request.headers for header in _CONDITION_KEYS.values()):
         call.request.headers = CIMultiDict([*call.request.headers.items(), *upload.conditions.items()])
-    condition = await write_condition(call)
+    condition = write_condition(call)
     uploaded = await _load_parts(call, upload.id)
     try:
         parts = _validate_requested_parts(requested, uploaded, upload)
@@ -456,7 +451,8 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
         for key, value in attributes.drop_part_checksums_if_too_big({}, metadata).items()
         if value is not None
     }
-    needs_share = upload.is_public and await public_access.prepare_public_write(call)
+    if upload.is_public:
+        await public_access.prepare_public_write(call)
     request = ComposeRequest(
         path=call.path,
         parts=[each.source for each in parts],
@@ -464,11 +460,7 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
         metadata=stored,
         object_lock=_without_ended_retention(upload.lock),
     )
-    if call.has_key_commands:
-        written: NewVersion = await compose(call, request, condition, upload.id)
-    else:
-        written = await copies.complete(call, request, condition, upload.id, needs_share=needs_share)
-        call.defer(_discard_upload_parts(call, upload.id))
+    written = await compose(call, request, condition, upload.id)
     headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
     return _completion_response(call, sums, headers)
 
@@ -498,9 +490,6 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
     upload = call.request.query.get_text("uploadId")
     if attributes.multipart_upload_id_of(entry) != upload:
         raise error
-    # An older gateway ends the upload only after it has created the object, and may have failed in between.
-    await call.store.discard_uploads([multipart_name(upload)])
-    call.defer(_discard_upload_parts(call, upload))
     headers = await call.headers_after_write(entry.contents_revision, entry.version_id, entry.size, entry.metadata)
     return _completion_response(call, attributes.stored_checksums(entry), headers)
 

@@ -17,7 +17,6 @@ from raftfs.common.protocol.misses import Miss, miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call, object_path
-from raftfs.interfaces.s3.operations import legacy_format_5
 from raftfs.interfaces.s3.operations.key_history import (
     KeyHistoryEntry,
     is_revision,
@@ -49,10 +48,8 @@ def reject_if_malformed(version: str) -> None:
 
 async def find_version(call: S3Call, path: str, version: str, settings: BucketSettings) -> KeyHistoryEntry | None:
     """Return the version or delete marker with this ID, if any."""
-    if not can_exist(version):
+    if not can_exist(version) or not settings.exists:  # the history outlasts a bucket
         return None
-    if not settings.stores_version_ids:
-        return await legacy_format_5.find_version(call, path, version, settings)
     try:
         found = await call.store.history.show(path, version)
     except RaftfsError as error:
@@ -85,7 +82,7 @@ def _is_read_by_id(call: S3Call, version: str) -> bool:
     """Return True if the read itself can name the version. The lookups of other operations may lack ``get``, and a
     share has no versions."""
     is_read = call.request.operation in ("GetObject", "HeadObject")
-    return is_read and call.has_key_commands and call.store is not call.anonymous_store and can_exist(version)
+    return is_read and call.store is not call.anonymous_store and can_exist(version)
 
 
 @asynccontextmanager

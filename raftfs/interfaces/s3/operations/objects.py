@@ -15,15 +15,13 @@ from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
-from raftfs.interfaces.s3.operations import legacy_format_5, public_access, writing
+from raftfs.interfaces.s3.operations import public_access, writing
 from raftfs.interfaces.s3.operations.object_versions import start_version_download, stat_object
 from raftfs.interfaces.s3.protocol import attributes, checksums, lock_headers, minio_metadata
 from raftfs.interfaces.s3.protocol.attributes import Checksums, StoredObject
 from raftfs.interfaces.s3.protocol.errors import (
     S3Error,
-    already_applied,
     invalid_range_error,
-    not_implemented_error,
     to_s3_error,
 )
 from raftfs.interfaces.s3.protocol.request import S3Request
@@ -55,16 +53,13 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
     metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
     if call.requested_lock is not None and (content.size is None or content.size > limits.CHUNK_BYTES):
         await call.require_object_lock()  # the commit would fail, but only after the whole transfer
-    needs_share = await public_access.prepare_acl_before_write(call)
+    await public_access.prepare_acl_before_write(call)
     if not call.is_directory_key:
-        written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
-        if needs_share:
-            with already_applied("The object was written"):
-                await legacy_format_5.share_version(call, written.revision)
+        written = await writing.put_body(call, content, content_type, metadata, write_condition(call))
         return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)
-    await writing.create_directory_key(call, content_type, metadata, await write_condition(call))
+    await writing.create_directory_key(call, content_type, metadata, write_condition(call))
     return Response(headers=checksum_headers(attributes.build_checksums(content.md5, content.checksum)))
 
 
@@ -122,7 +117,6 @@ async def _headers_for_caller(call: S3Call, entry: Entry) -> dict[str, str]:
     headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
     if call.store is call.anonymous_store:
         headers.pop("x-amz-expiration", None)  # it names a lifecycle rule, which may select by tags
-        headers.pop("x-amz-tagging-count", None)  # older nodes send the tags
         return headers
     grants = await call.current_grants()  # here, a denial still closes the download
     if entry.object_lock is not None:
@@ -366,12 +360,6 @@ async def delete_tagging(call: S3Call) -> Response:
     return await _set_tags_and_respond(call, {}, 204)
 
 
-async def _tag_noncurrent_version(call: S3Call, tags: dict[str, str]) -> None:
-    if not (await call.bucket_settings_for(call.bucket_path)).stores_version_ids:
-        raise not_implemented_error("changing tags of an old version before data format 6")
-    await call.store.history.tag(call.path, call.request.query.get_text("versionId"), tags)
-
-
 async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int) -> Response:
     changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
@@ -379,7 +367,7 @@ async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int)
         headers = await call.version_header(entry)
         try:
             if isinstance(entry, Version) and entry.until is not None:
-                await _tag_noncurrent_version(call, tags)
+                await call.store.history.tag(call.path, call.request.query.get_text("versionId"), tags)
             else:
                 fitting = attributes.drop_part_checksums_if_too_big(entry.metadata, changes)
                 await call.store.set_metadata(call.path, fitting, if_match=entry.revision)

@@ -4,14 +4,12 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import errors, limits
-from raftfs.client.api import legacy
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.common import paths
 from raftfs.common.http import Response
 from raftfs.common.net.tokens import policy_share_name
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.operations import public_access, shown_shares
-from raftfs.interfaces.s3.operations.legacy import bucket_shares
 from raftfs.interfaces.s3.operations.shown_shares import WrittenPolicy
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
 from raftfs.models.bucket_policy import (
@@ -42,19 +40,15 @@ async def _find_shares(call: S3Call) -> list[PublicSource]:
     """Return the bucket's ACL and the public shares in or above it, even suspended ones. This uses the gateway's token,
     so authorize the request before revealing them."""
     access = await call.gateway_store.shares._explain(call.bucket_path)
-    if access is None:
-        return await bucket_shares.find_covering_shares(call)
     return [source for source in access.sources if source.type != "policy" and not source.is_acl_of_object]
 
 
 async def get_policy_status(call: S3Call) -> Response:
     """Report whether the bucket is public. As on AWS, the ACLs of single objects do not count."""
     await call.require_bucket()
-    document = await call.store.buckets.show_policy(call.bucket)  # the nodes authorize this
+    await call.store.buckets.show_policy(call.bucket)  # authorizes the key: the next lookup uses the gateway's token
     try:
         is_public = (await call.gateway_store.buckets.show(call.bucket)).is_public
-    except legacy.NO_BUCKET_ROUTES:
-        is_public = await bucket_shares.is_bucket_public(call, document)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     return xml_response("PolicyStatus", {"IsPublic": "true" if is_public else "false"})
@@ -172,5 +166,5 @@ async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:
         document = await gateway_store.buckets.show_policy(call.bucket)
         is_allowed = document is not None and parse_policy(document, call.bucket).reveals_location
         return is_allowed and not await _is_policy_suspended(call)
-    except errors.Forbidden, errors.UpgradeUnfinished, ValueError:
+    except errors.Forbidden, ValueError:
         return False

@@ -14,7 +14,7 @@ from raftfs.common.net.tokens import public_share_name
 from raftfs.common.protocol.write_frames import Acl
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call
-from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.models.public_access import PublicSource
 
 OWNER_ENFORCED: Final = "BucketOwnerEnforced"
@@ -33,8 +33,6 @@ async def has_own_acl(call: S3Call, path: str) -> bool:
     if not await call.probe.has_public_acl(path, "all" if call.key else "shares"):
         return False
     sources = await _find_own_sources(call, path)
-    if sources is None:
-        return True
     # The flag of a bucket's own directory exposes no object, so it is not the bucket's ACL.
     return any(source.type == "acl" and source.is_acl_of_object == bool(call.key) for source in sources)
 
@@ -44,13 +42,13 @@ async def has_own_share(call: S3Call, path: str) -> bool:
     if not await is_public_path(call, path):
         return False
     sources = await _find_own_sources(call, path)
-    return sources is None or any(source.name == public_share_name(path) for source in sources)
+    return any(source.name == public_share_name(path) for source in sources)
 
 
-async def _find_own_sources(call: S3Call, path: str) -> list[PublicSource] | None:
-    """Return what was set on the path itself and is in effect; None if the nodes are too old to tell."""
+async def _find_own_sources(call: S3Call, path: str) -> list[PublicSource]:
+    """Return what was set on the path itself and is in effect."""
     access = await call.gateway_store.shares._explain(path)
-    return None if access is None else [source for source in access.in_effect if source.path == path]
+    return [source for source in access.in_effect if source.path == path]
 
 
 def requested_acl(call: S3Call) -> Acl:
@@ -61,26 +59,19 @@ def requested_acl(call: S3Call) -> Acl:
     return PUBLIC_READ if acl == PUBLIC_READ else PRIVATE
 
 
-async def prepare_acl_before_write(call: S3Call) -> bool:
-    """Validate a new object's ACL and apply it if private. Return the result of ``prepare_public_write``, or False."""
+async def prepare_acl_before_write(call: S3Call) -> None:
+    """Validate a new object's ACL. ``private`` ends the path's public share, which would expose the new object."""
     acl = requested_acl(call)
     if acl == PUBLIC_READ:
-        return await prepare_public_write(call)
-    if acl == PRIVATE and await has_own_share(call, call.path) and not await _has_file_directory_conflict(call):
+        await prepare_public_write(call)
+    elif acl == PRIVATE and await has_own_share(call, call.path) and not await _has_file_directory_conflict(call):
         await withdraw_share(call, call.path)
-    return False
 
 
-async def prepare_public_write(call: S3Call) -> bool:
-    """Make the request's write public. Return True if the cluster cannot do that yet, so that the caller must call
-    ``legacy_format_5.share_version`` after the write."""
+async def prepare_public_write(call: S3Call) -> None:
+    """Make the request's write public."""
     await require_acls_enabled(call)  # the nodes would reject the write, but only after the whole transfer
-    if await call.store.supports_public_versions():
-        call.writes_public = not call.is_directory_key or await keeps_public_acl(call)
-        return False
-    if call.is_directory_key:
-        raise directory_acl_error()
-    return True
+    call.writes_public = not call.is_directory_key or await keeps_public_acl(call)
 
 
 async def keeps_public_acl(call: S3Call) -> bool:
@@ -102,10 +93,6 @@ async def keeps_public_acl(call: S3Call) -> bool:
     raise denial
 
 
-def directory_acl_error() -> S3Error:
-    return not_implemented_error(f"Before data format 6, {PUBLIC_READ} on a key that ends with /")
-
-
 async def _has_file_directory_conflict(call: S3Call) -> bool:
     """Return True if the key is ``a`` but ``a/`` exists, or vice versa. The write will then fail, and must not change
     the other key's ACL."""
@@ -124,13 +111,9 @@ async def make_bucket_public(call: S3Call) -> None:
     except errors.NotFound:
         pass  # another client has removed it
     except errors.AlreadyExists as error:
-        raise share_conflict_error(error) from None
+        raise S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy") from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
-
-
-def share_conflict_error(error: errors.AlreadyExists) -> S3Error:
-    return S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy")
 
 
 async def withdraw_share(call: S3Call, path: str) -> None:
@@ -158,7 +141,7 @@ async def remove_public_share(call: S3Call, path: str) -> None:
     to the path, so callers must check the result, or also make a change that requires that permission."""
     try:
         await call.store.shares.delete(public_share_name(path))
-    except errors.NotFound, errors.Forbidden, errors.NoSuchRoute:
+    except errors.NotFound, errors.Forbidden:
         pass  # without writer:/, revoking a share that does not exist is forbidden
     except RaftfsError as error:
         raise to_s3_error(error) from None

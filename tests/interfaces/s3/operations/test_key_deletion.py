@@ -1,4 +1,4 @@
-"""Deletes leave no key that nobody has written, and look the same before and after the switch to data format 8."""
+"""Deletes leave no key that nobody has written."""
 
 import asyncio
 import logging
@@ -7,16 +7,13 @@ from typing import Any
 
 import pytest
 
-from raftfs import AsyncClient, Client
 from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.service.files.key_deletion import DELETED_VERSIONED_KEYS_MAX
-from raftfs.server.state.commands import SwitchFormat
 from tests.copying.replication.clusters import ClusterFactory
 from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import catch_up, changes_since, read_tree
-from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.operations.versioned_buckets import set_versioning
 from tests.support.s3_errors import error_code
@@ -59,7 +56,7 @@ def test_each_key_of_a_split_request_has_its_result_and_its_audit_record(
     assert [(one["paths"], one["status"]) for one in records] == expected
 
 
-def use_keys(s3: Any) -> None:
+def test_keys_and_versions_leave_an_empty_bucket(s3: Any) -> None:
     bucket = "keys"
     assert error_code(s3.put_object, Bucket=bucket, Key="a/k") == "NoSuchBucket"
     assert error_code(s3.delete_object, Bucket=bucket, Key="a/k") == "NoSuchBucket"
@@ -83,21 +80,6 @@ def use_keys(s3: Any) -> None:
     assert error_code(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
     assert s3.delete_object(Bucket=bucket, Key="m/k", VersionId=marker)["DeleteMarker"]
     s3.delete_bucket(Bucket=bucket)
-
-
-async def test_running_gateway_follows_the_switch_of_the_format(tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path, nodes=1, version=7) as cluster, AsyncClient(cluster.urls[0]) as fs:
-        secret = await fs.admin.tokens.create("everything", ["admin:/"], s3=True)
-        keys = AccessKeyCache(Options((cluster.urls[0],)))
-        async with S3Server(S3Config("127.0.0.1:0"), keys) as server:
-            with Client(cluster.urls[0]) as blocking:
-                s3 = Endpoint(server.url, blocking, "everything", secret).client()
-            await asyncio.to_thread(use_keys, s3)
-            assert keys.gateway_store.data_format == 7
-            await cluster.nodes["n1"].service.proposer.propose(SwitchFormat(7, 8))
-            await asyncio.to_thread(use_keys, s3)  # begins with the old steps
-            assert keys.gateway_store.data_format == 8
-            await asyncio.to_thread(use_keys, s3)
 
 
 @pytest.mark.parametrize("settings", [{}, {"versioning": "Enabled"}], ids=["unversioned", "versioned"])

@@ -8,7 +8,7 @@ from raftfs.common.buckets import NULL_ID, VERSIONING_KEY
 from raftfs.common.http import Response
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
-from raftfs.interfaces.s3.operations import legacy_format_5, public_access
+from raftfs.interfaces.s3.operations import public_access
 from raftfs.interfaces.s3.operations.object_versions import stat_object
 from raftfs.interfaces.s3.operations.public_access import PRIVATE
 from raftfs.interfaces.s3.protocol import xml
@@ -65,12 +65,7 @@ async def _set_object_acl(call: S3Call, entry: Entry, *, public: bool) -> None:
             raise not_implemented_error(f"{PUBLIC_READ} for an old version")
     elif not public:
         await public_access.withdraw_share(call, entry.path)
-    if await call.store.supports_public_versions():
-        await _set_flag(call, public=public)
-    elif public:
-        if call.is_directory_key:
-            raise public_access.directory_acl_error()
-        await legacy_format_5.share_version(call, entry.contents_revision)
+    await _set_flag(call, public=public)
 
 
 async def _set_flag(call: S3Call, *, public: bool) -> None:
@@ -79,7 +74,7 @@ async def _set_flag(call: S3Call, *, public: bool) -> None:
     if version_id == NULL_ID and not await _has_versioning(call):
         version_id = None
     operation = PublicOperation(path=call.path, public=public, version_id=version_id)
-    try:  # a transaction, because an older frontend does not know the route of ``set_public``
+    try:
         await call.store._commit(Transaction(TransactionRequest(operations=[operation])))
     except errors.NotFound:
         raise await call.not_found_error("NoSuchKey" if version_id is None else "NoSuchVersion") from None

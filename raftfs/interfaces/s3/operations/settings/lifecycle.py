@@ -1,10 +1,9 @@
 """The operations on a bucket's lifecycle configuration, which is the list of lifecycle rules of its directory."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 from raftfs import errors
-from raftfs.client.api import legacy
 from raftfs.common.http import Response
 from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.call import S3Call, xml_response
@@ -30,9 +29,8 @@ async def put_lifecycle(call: S3Call) -> Response:
 
 async def delete_lifecycle(call: S3Call) -> Response:
     await call.require_bucket()
-    with suppress(*legacy.NO_LIFECYCLE_RULES):
-        await _store_rules(call, [])
-        await _reject_remaining_rules(call)
+    await _store_rules(call, [])
+    await _reject_remaining_rules(call)
     return Response(status=204)
 
 
@@ -49,7 +47,7 @@ async def _reject_remaining_rules(call: S3Call) -> None:
 
 
 async def _load_rules(call: S3Call) -> list[LifecycleRule]:
-    await call.require_bucket()  # a node of an older release reports no rules for any path
+    await call.require_bucket()
     with _translate_missing_bucket(call):
         return (await call.for_lookups().store.admin.lifecycle.show(call.bucket_path)).rules
 

@@ -1,4 +1,4 @@
-"""The operations on a bucket's public access block. The nodes enforce it, from data format 6 on."""
+"""The operations on a bucket's public access block. The nodes enforce it."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ from raftfs.common.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.operations.buckets import stat_bucket
-from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
+from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.xml import Element, Value
 
 _DOCUMENT: Final = "PublicAccessBlockConfiguration"
@@ -58,13 +58,7 @@ async def delete_block(call: S3Call) -> Response:
 async def _store_block(call: S3Call, block: PublicAccessBlock | None) -> None:
     await stat_bucket(call)
     changes = Transaction()
-    if await call.store.supports_public_versions():
-        changes.configure_bucket(call.bucket, public_access_block=block)
-    elif block in (None, PublicAccessBlock()):  # scripts written for AWS set this before a public policy
-        configuration = buckets.BucketConfiguration(public_access_block=block)
-        changes.set_metadata(call.bucket_path, buckets.encode_settings(configuration, [_SETTING]))
-    else:
-        raise not_implemented_error("Before data format 6, a public access block with a setting enabled")
+    changes.configure_bucket(call.bucket, public_access_block=block)
     try:
         await call.store._commit(changes)
     except errors.NotFound:
