@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.client import connections
+from raftfs.common import patterns
 from raftfs.errors import RaftfsError
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection
@@ -82,7 +83,9 @@ def complete_local_path(incomplete: str) -> list[str]:
 
 async def _list_paths_with_prefix(client: AsyncClient, prefix: str) -> list[str]:
     parent, slash, start = prefix.rpartition("/")
-    page = await client.list_page(parent or "/", glob=f"{glob.escape(start)}*", limit=_MATCHES_MAX, timeout=_TIMEOUT_S)
+    page = await client.list_page(
+        parent or "/", glob=patterns.starting_with(start), limit=_MATCHES_MAX, timeout=_TIMEOUT_S
+    )
     names = [f"{parent}{slash}{entry.name}{'/' if entry.type == 'directory' else ''}" for entry in page.entries]
     # Shells quote completions in different ways, so omit names that need quoting.
     return [name for name in names if not _NEEDS_QUOTING.search(name)]

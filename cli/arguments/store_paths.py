@@ -1,7 +1,6 @@
 """Arguments that are store paths: the optional ``raftfs:`` or ``NAME:`` prefix, shell completion and glob patterns."""
 
 import re
-from glob import escape
 from typing import Any, Final
 lazy from collections.abc import Iterable
 
@@ -9,6 +8,7 @@ import typer
 
 from raftfs.client import connections
 from raftfs.common.disk import remote_spellings
+from raftfs.common.patterns import escape
 from raftfs.errors import InvalidPath, NotADirectory, NotFound
 from raftfs_cli import selection
 from raftfs_cli.arguments.completion import complete_store_path

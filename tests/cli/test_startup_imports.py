@@ -16,7 +16,7 @@ SLOW_IMPORTS = {
     "prometheus_client", "pydantic", "pysyncobj", "raftfs.server.api", "raftfs.copying.backup", "raftfs.server.chunks",
     "raftfs.client.doctor", "raftfs.config", "raftfs.server.consensus", "raftfs.server.frontend", "raftfs.common.http",
     "raftfs.models", "raftfs.server.service", "raftfs.server.state", "raftfs.testing", "rich", "ssl", "tomli_w",
-    "typer", "uvloop", "yarl",
+    "typer", "uvloop", "wcmatch", "yarl",
 }  # fmt: skip
 """Dependencies, raftfs packages and slow standard modules. Each test lists the ones that its process needs."""
 
@@ -92,6 +92,7 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
         "rich",
         "tomli_w",
         "typer",
+        "wcmatch",
     }
 
 

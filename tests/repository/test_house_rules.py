@@ -175,7 +175,6 @@ READ_ONLY = {
     "upkeep/wal",
     "upkeep/write_back",
     "queries/export",
-    "queries/glob",
     "queries/listing",
     "queries/version_export",
     "storage/page_checksums",

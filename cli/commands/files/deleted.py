@@ -1,7 +1,6 @@
 """``raftfs trash list``: list deleted files and directories that can be restored."""
 
-from fnmatch import fnmatchcase
-
+from raftfs.common.patterns import GlobMatcher
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import output
@@ -10,11 +9,13 @@ lazy from raftfs.models import Version
 
 
 def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: bool) -> None:
+    matcher = None if glob is None else GlobMatcher(glob)
+
     async def show(client: AsyncClient) -> None:
         as_json, before, revision, is_first = output.JsonListPrinter() if output.is_json_mode() else None, None, 0, True
         while True:
             page = await client.trash.list(path, limit=PAGE_ENTRIES_MAX, before=before)
-            found = [one for one in page.versions if glob is None or fnmatchcase(one.name, glob)]
+            found = [one for one in page.versions if matcher is None or matcher.matches([one.name])]
             before, revision = page.next, page.revision
             if as_json:
                 as_json.add(one.model_dump() for one in found)

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import Annotated, Any, Literal, NamedTuple
 
@@ -11,6 +10,7 @@ import typer
 from raftfs.common import paths
 from raftfs.common.amounts import accept_minutes, parse_size, parse_whole_seconds
 from raftfs.common.disk.file_attributes import modification_ms
+from raftfs.common.patterns import GlobMatcher
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
@@ -412,7 +412,7 @@ async def _search_by_name(
             yield page
     except NotADirectory:
         async for page in _list_pages(client, top, omissions=omissions, **connection.read_option_kwargs()):
-            if name is None or fnmatchcase(page.entries[0].name, name):
+            if name is None or GlobMatcher(name).matches([page.entries[0].name]):
                 yield page
 
 

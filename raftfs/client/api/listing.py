@@ -2,7 +2,6 @@
 
 import asyncio
 import builtins
-import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -23,6 +22,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
+from raftfs.common.patterns import has_wildcard
 from raftfs.common.protocol.headers import LOOKUP, PARENT_INODE, WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
@@ -39,7 +39,6 @@ from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 lazy from raftfs.client import export_pages
 lazy from raftfs.client.export_pages import TreePage
 
-_WILDCARD: Final = re.compile(r"[*?[]")
 _LOOKUP_STATUSES: Final = frozenset({HTTPStatus.OK, HTTPStatus.NOT_FOUND})
 
 
@@ -277,21 +276,22 @@ class ListingMixin(BaseClientMixin):
         """Iterate over the files and directories that match a pattern such as ``/reports/**/*.csv``, at a single
         revision.
 
-        ``*``, ``?`` and ``[ab]`` match characters within a name, and ``**`` matches any number of directories. If
-        nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
+        ``*``, ``?``, ``[ab]``, ``[^ab]`` and ``[[:digit:]]`` match characters within a name as in a shell, including a
+        leading dot, and ``**`` matches any number of directories. In a name with a wildcard, a backslash is an escape.
+        If nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
         ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest, and Pruned if a match was pruned.
         """
         if not isinstance(pattern, str):
             raise wrong_type("pattern", "a str", pattern)
         # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
-        if pattern.endswith("//") or ("//" in pattern and _WILDCARD.search(pattern)):
+        if pattern.endswith("//") or ("//" in pattern and has_wildcard(pattern)):
             raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")
         revision = await self._resolve_revision(revision, at, timeout)
         names = pattern.strip("/").split("/")
-        fixed = next((index for index, name in enumerate(names) if _WILDCARD.search(name)), len(names) - 1)
+        fixed = next((index for index, name in enumerate(names) if has_wildcard(name)), len(names) - 1)
         directory, below = paths.normalize("/".join(names[:fixed])), names[fixed:]
         try:
-            if _WILDCARD.search(pattern) is None:
+            if not has_wildcard(pattern):
                 path = paths.join(directory, below[0])
                 with suppress(InvalidPath):  # no file can have an invalid name
                     yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import text_files, windows_paths
+from raftfs.common.patterns import SET, has_wildcard, is_empty_set, translate
 from raftfs.errors import InvalidRequest
 
 
@@ -82,7 +83,13 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
     glob = windows_paths.to_rsync_pattern(glob)
     if not glob.strip("/"):
         raise InvalidRequest(f"the pattern {pattern!r} cannot match any name", outcome="not_applied")
-    if not re.search(r"[*?\[]", glob):
+    if re.search(r"\0|//|(^|/)\.\.?(/|\Z)", glob):
+        raise InvalidRequest(
+            f"the pattern {pattern!r} cannot match any name, because no path has the component ., .. or an empty one: "
+            "write /build for the top level of the synced directory, or build for any level",
+            outcome="not_applied",
+        )
+    if not has_wildcard(glob):
         glob = glob.replace("\\", r"\\")  # without a wildcard, a backslash is literal
     if glob.startswith("/"):
         start, glob = "/", glob[1:]
@@ -93,46 +100,22 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
     else:
         glob, end = glob.removesuffix("/"), "/" if glob.endswith("/") else "/?"
     flags = re.DOTALL | re.IGNORECASE if windows_paths.IGNORES_CASE else re.DOTALL
-    try:
-        return re.compile(f"{start}{_GLOB_TOKEN.sub(_glob_token_to_regex, glob)}(?<!/){end}", flags), sign == "-"
-    except re.error as error:
-        raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
+    return re.compile(f"{start}{_GLOB_TOKEN.sub(_glob_token_to_regex, glob)}(?<!/){end}", flags), sign == "-"
 
 
-_SET_MEMBER: Final = r"\[:[^\]]*:\]|\\.|[^\]\\]"
-_GLOB_TOKEN: Final = re.compile(
-    rf"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:{_SET_MEMBER})*+|(?:{_SET_MEMBER})++)\]|\\?(.)", re.DOTALL
-)
-_CHARACTER_CLASSES: Final = {
-    "alnum": "0-9A-Za-z",
-    "alpha": "A-Za-z",
-    "blank": r" \t",
-    "cntrl": r"\x00-\x1f\x7f",
-    "digit": "0-9",
-    "graph": "!-~",
-    "lower": "a-z",
-    "print": " -~",
-    "punct": r"!-/:-@\[-`{-~",
-    "space": r" \t-\r",
-    "upper": "A-Z",
-    "xdigit": "0-9A-Fa-f",
-}
+_GLOB_TOKEN: Final = re.compile(rf"\*+|\?|(?P<set>{SET})|\\?(?P<literal>.)", re.DOTALL)
 
 
-def _glob_token_to_regex(found: re.Match[str]) -> str:
-    """Return the regular expression for one token of a glob pattern. Only ``**`` matches a slash."""
-    everything, some, one, negated, listed, text = found.groups()
-    if listed is not None:
-        members = re.sub(r"\[:([^\]]*):\]|\\(.)|([^\w-])", _set_member_to_regex, listed, flags=re.DOTALL)
-        return f"(?!/)[{'^' if negated else ''}{members}]"
-    return ".*" if everything else "[^/]*" if some else "[^/]" if one else re.escape(text)
-
-
-def _set_member_to_regex(found: re.Match[str]) -> str:
-    """Translate a character class such as ``[:digit:]``, or a special character, in brackets. Raises re.error."""
-    name, escaped, special = found.groups()
-    if name is None:
-        return re.escape(escaped or special)
-    if name not in _CHARACTER_CLASSES:
-        raise re.error(f"[:{name}:] is not a character class; use one of {', '.join(_CHARACTER_CLASSES)}")
-    return _CHARACTER_CLASSES[name]
+def _glob_token_to_regex(token: re.Match[str]) -> str:
+    """Return the regular expression for one token of a pattern. Unlike in a shell, ``**`` matches slashes even within
+    a name. Raises InvalidRequest."""
+    if token["literal"] is not None:
+        return re.escape(token["literal"])
+    if token["set"] is not None:
+        if is_empty_set(token["set"]):
+            raise InvalidRequest(
+                f"the pattern {token.string!r} cannot match any name: the range in {token['set']} is reversed",
+                outcome="not_applied",
+            )
+        return f"(?!/){translate(token['set'])}"
+    return {"?": "[^/]", "*": "[^/]*"}.get(token[0], ".*")

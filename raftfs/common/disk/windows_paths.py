@@ -68,7 +68,7 @@ def to_rsync_pattern(pattern: str) -> str:
                 outcome="not_applied",
             )
         translated = pattern.replace("\\", "/")
-        if re.search(r"^[A-Za-z]:|^~/|//|(^|/)\.\.?(/|$)", translated):
+        if re.search(r"^[A-Za-z]:|^~/", translated):
             raise InvalidRequest(
                 f"the pattern {pattern} cannot match any name: write it relative to the synced directory, such as "
                 "build\\cache, or \\build for its top level only",

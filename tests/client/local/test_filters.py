@@ -71,7 +71,9 @@ def test_character_class_excludes_the_same_files_as_rsync(pattern: str, tmp_path
     assert ExcludeRules([pattern]).find_excluded(tree) == excluded
 
 
-@pytest.mark.parametrize("pattern", ["", "/", "+ ", "- /", "[b-a]", "[[:digits:]]"])
+@pytest.mark.parametrize(
+    "pattern", ["", "/", "+ ", "- /", "[b-a]", "[[:digits:]]", "./a", "+ ../a", "a/./b", "a//b", "a/..", "."]
+)
 def test_pattern_that_cannot_match_anything_is_rejected(pattern: str) -> None:
     with pytest.raises(InvalidRequest, match="pattern"):
         ExcludeRules([pattern])

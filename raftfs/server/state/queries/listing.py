@@ -20,9 +20,9 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.patterns import GlobMatcher
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import Page, Stat
-from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
@@ -220,6 +220,8 @@ class PathOrderWalk:
         self._tree = tree
         self._path = query.path
         self._recursive = query.recursive
+        if query.glob is not None and not 0 < len(query.glob.encode(errors="replace")) <= limits.GLOB_BYTES_MAX:
+            raise InvalidRequest(f"a glob must be 1 to {limits.GLOB_BYTES_MAX} bytes long")
         self._glob = GlobMatcher(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
             raise InvalidRequest(f"glob {query.glob!r} contains a slash, so it can match only in a recursive listing")
@@ -238,16 +240,16 @@ class PathOrderWalk:
             names = [*level.names, name]
             if version.is_placeholder and not version.is_directory:
                 version = self._tree.retained_version(paths.join(self._path, "/".join(names))) or version
-            positions, matches = self._step_glob(level.positions, name)
+            positions, matches = self._step_glob(level.positions, name, version.is_directory)
             yield names, version, matches
             if self._recursive and version.is_directory and (self._glob is None or positions):
                 self._drop_excess_read_ahead(level)
                 stack.append(_WalkFrame(version.inode, names, positions))
 
-    def _step_glob(self, positions: frozenset[int], name: str) -> tuple[frozenset[int], bool]:
+    def _step_glob(self, positions: frozenset[int], name: str, is_directory: bool) -> tuple[frozenset[int], bool]:
         if self._glob is None:
             return positions, True
-        after = self._glob.step(positions, name)
+        after = self._glob.step(positions, name, is_directory=is_directory)
         return after, self._glob.is_match(after)
 
     def _rebuild_stack(self, directory: int, last: list[str]) -> list[_WalkFrame]:
@@ -261,8 +263,8 @@ class PathOrderWalk:
             inode = self._tree.lookup(level.inode, name)
             if inode is None:
                 break  # deleted since: the pages of a public directory continue at the current revision
-            positions, _ = self._step_glob(level.positions, name)
             is_directory = self._tree.version(inode).is_directory
+            positions, _ = self._step_glob(level.positions, name, is_directory)
             if not is_directory or (self._glob is not None and not positions):
                 break
             stack.append(_WalkFrame(inode, [*level.names, name], positions))

@@ -3,9 +3,9 @@
 import pytest
 
 from raftfs import limits
+from raftfs.common.patterns import GlobMatcher
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state.commands import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
-from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.reads.listings import list_entries
@@ -216,6 +216,9 @@ def test_recursive_listing_is_complete_when_read_ahead_is_dropped(driver: Driver
         ("C", False, []),
         ("[ac]", False, ["/a", "/c"]),
         ("[!a]", False, ["/c"]),
+        ("[^a]", False, ["/c"]),
+        ("*[[:punct:]]*", False, ["/a-b"]),
+        ("a/zero.py/**", True, []),
         ("?", False, ["/a", "/c"]),
         ("*", True, ["/a", "/a-b", "/c"]),
         ("*/*.py", True, ["/a/zero.py", "/a-b/x.py"]),

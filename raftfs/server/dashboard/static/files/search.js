@@ -1,9 +1,10 @@
 // Converts search text to a glob pattern for the API.
 
-/** Return a case-insensitive pattern for one character, escaping "[". */
+/** Return a case-insensitive pattern for one character, escaping "[" and the backslash. */
 function caseInsensitiveGlob(character) {
   const low = character.toLowerCase(), high = character.toUpperCase();
   if (character === "[") return "[[]";
+  if (character === "\\") return "[\\\\]";
   return low !== high && low.length === 1 && high.length === 1 ? `[${low}${high}]` : character;
 }
 
