@@ -42,7 +42,6 @@ class ClusterClock:
         self._state, self._clock, self._wall_ms = state, clock, wall_ms
         self._peer_offsets_ms: dict[str, float] = {}
         """member → its wall clock minus this node's monotonic clock, in ms"""
-        self._peers_without_clock: set[str] = set()  # members that run an older release, which sends no clock
         self._time_ms, self._time_set_at_s = float(time_ms), clock()  # cluster time, and when it was set (monotonic)
         self._compared_s = -math.inf  # when this node last compared the clocks as leader
         self._has_leader_time = False  # whether a leader has sent the cluster's time since this node started
@@ -70,15 +69,11 @@ class ClusterClock:
         """Record the timestamp in a message from ``peer``. Call this before ``Raft.step`` for an acknowledgement or
         vote (the peer's clock), and after ``Raft.step`` for an append (the cluster time)."""
         match message:
-            case m.AppendAck() | m.VoteGrant():
-                if message.clock_ms is None:
-                    self._peers_without_clock.add(peer)
-                else:
-                    self._peers_without_clock.discard(peer)
-                    self._peer_offsets_ms[peer] = message.clock_ms - self._clock() * 1000
-            case m.Append() if peer == self._state.leader_id and message.term == self._state.term:
+            case m.AppendAck() | m.VoteGrant() if message.clock_ms is not None:
+                self._peer_offsets_ms[peer] = message.clock_ms - self._clock() * 1000
+            case m.Append(time_ms=int(time_ms)) if peer == self._state.leader_id and message.term == self._state.term:
                 self._has_leader_time = True
-                self._set_time(self._wall_ms() if message.time_ms is None else message.time_ms)
+                self._set_time(time_ms)
 
     # --- cluster time --------------------------------------------------------------------------------------------
 
@@ -106,11 +101,12 @@ class ClusterClock:
         return self.time_ms()
 
     def bounds(self) -> ClusterTimeBounds:
-        """Return the bounds that a majority of the voters' clocks agrees on, ignoring members that send no clock."""
-        now_ms, reporting = self._clock() * 1000, self._state.peers - self._peers_without_clock
-        clocks = [self._peer_offsets_ms[peer] + now_ms for peer in reporting if peer in self._peer_offsets_ms]
+        """Return the bounds that a majority of the voters' clocks agrees on."""
+        now_ms = self._clock() * 1000
+        peers = self._state.peers
+        clocks = [self._peer_offsets_ms[peer] + now_ms for peer in peers if peer in self._peer_offsets_ms]
         clocks = sorted([*clocks, self._wall_ms()])
-        majority = (len(reporting) + 1) // 2 + 1
+        majority = (len(peers) + 1) // 2 + 1
         if len(clocks) < majority:
             return ClusterTimeBounds(-math.inf, math.inf)
         return ClusterTimeBounds(clocks[-majority], clocks[majority - 1])

@@ -7,13 +7,13 @@ import asyncio
 import math
 from collections.abc import AsyncIterator
 from typing import Final
-from urllib.parse import parse_qsl, quote, urlencode
+from urllib.parse import parse_qsl, urlencode
 
 import aiohttp
 from multidict import CIMultiDict
 
 from raftfs import limits
-from raftfs.common.http import Request, Response
+from raftfs.common.http import Request
 from raftfs.common.net.memory_budget import MemoryBudget
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.common.outgoing.upload_spool import UploadSpool
@@ -45,7 +45,6 @@ class ResumablePut(NamedUpload):
         for piece in request.body.take_buffered_pieces():
             self._spool.append(piece)
         self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
-        self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
         self.is_resuming = False
         """True if an earlier attempt has sent bytes, which may still be on their way to a leader."""
 
@@ -101,13 +100,8 @@ class ResumablePut(NamedUpload):
             headers["Content-Length"] = str(end - self.offset)
         if self._request.route == "uploads":
             del query["upload"]  # already in the target
-        elif not self._is_legacy_leader:
+        else:
             query["size"] = "" if size is None else str(size)
-        elif end != size:
-            ack = "&ack=all" if self._request.query_contains("ack=all") else ""
-            target = f"/v1/uploads?path={quote(self._request.path)}{ack}"
-            for name in ("If-Match", "If-None-Match"):  # checked with the last part
-                headers.popall(name, None)
         # With Expect, a node that is not the leader rejects the request before the body is sent.
         target += f"{'&' if '?' in target else '?'}{urlencode(query)}"
         head = RequestHead(leader, "PUT", target, headers)
@@ -127,13 +121,6 @@ class ResumablePut(NamedUpload):
         """Advance ``offset`` to the durable offset in a response, and free the bytes before it."""
         self.offset = max(self.offset, parse_upload_offset(response.headers))
         self._spool.mark_durable(self.offset)
-
-    def try_switch_to_legacy_upload(self, response: Response) -> bool:
-        """If a leader on an older release rejected this part, switch to ``PUT /v1/uploads`` and return True."""
-        body = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
-        rejected = not self._is_legacy_leader and b"unknown query parameter 'size'" in body
-        self._is_legacy_leader |= rejected
-        return rejected
 
     async def abort_upload(self, leader: str | None) -> None:
         """Delete the upload. If that fails, the leader aborts a private upload soon, and any other expires."""

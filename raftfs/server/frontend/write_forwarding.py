@@ -245,8 +245,6 @@ class ForwardedWrite:
             attempt = self._classify_missing_response()
         else:
             self._directory.note_success(leader)
-            if self._resumable is not None and self._resumable.try_switch_to_legacy_upload(response):
-                return None
             return self._final_response_or_none(leader, response)
         self._decide_retry_or_raise(attempt, reason, expired=expired)
         return None

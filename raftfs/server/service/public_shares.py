@@ -6,7 +6,6 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from raftfs.common import paths
-from raftfs.compatibility.formats import Since
 from raftfs.models.bucket_policy import matches
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Share, Stat
@@ -22,7 +21,6 @@ class Scope(Enum):
 
     EVERYTHING = auto()
     ACLS = auto()  # unrestricted shares and public versions
-    FILE_ACLS = auto()  # without public directories, whose entries an older gateway would take to be public too
     ACL_SHARES = auto()  # only unrestricted shares
 
 
@@ -110,8 +108,6 @@ def is_still_public(reader: Reader, share: Share, read: PublicRead, now_ms: int)
 
 
 def is_suspended(reader: Reader, share: Share, read: PublicRead) -> bool:
-    if reader.applied_position().format < Since.PUBLIC_VERSIONS:
-        return False
     return reader.run_query(read_share_suspension, share, read.path, read.listing_prefix is not None)
 
 
@@ -122,6 +118,6 @@ def _find_public_version(reader: Reader, read: PublicRead) -> Stat | None:
     found = reader.run_query(stat_path, read.path)
     if found is None or not found.is_public:
         return None
-    if found.is_directory and (read.listing_prefix is not None or read.scope is Scope.FILE_ACLS):
+    if found.is_directory and read.listing_prefix is not None:
         return None
     return None if reader.run_query(read_flag_suspension, read.path) else found

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -20,7 +21,6 @@ from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.history.hold_effects import Delay
 
 READ_HOLDS_MAX: Final = 16_384  # on one node, for each kind of reader; a directory or a long path counts several times
-HELD_REVISIONS_MAX: Final = 1024  # of one node's holds before format 9, in which each is a snapshot
 
 HoldKind: TypeAlias = Literal["download", "listing", "open"]
 
@@ -124,8 +124,8 @@ class ReadHolds:
         return ("open", None) in self._units
 
     def revisions(self) -> tuple[int, ...]:
-        """Return what a cluster before format 9 protects instead of the paths."""
-        return tuple(dict.fromkeys(claim.hold.revision for claim in self.ages_s()))[:HELD_REVISIONS_MAX]
+        """Return the revision of the oldest hold, if there is one. It tells the leader to request the holds."""
+        return tuple(claim.hold.revision for claim in islice(self.ages_s(), 1))
 
     def _begin(self, claim: Claim) -> _Lifetime | None:
         if claim in self._claims:

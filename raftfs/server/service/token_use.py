@@ -12,7 +12,6 @@ from typing import Final
 import msgspec
 
 from raftfs import limits
-from raftfs.compatibility.formats import Since
 from raftfs.errors import RaftfsError
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
@@ -28,8 +27,6 @@ _decode_uses: Final = msgspec.msgpack.Decoder(dict[int, int]).decode
 
 
 def last_use_ms(reader: Reader, token: int, unrecorded: Mapping[int, int]) -> int | None:
-    if reader.applied_position().format < Since.TOKEN_USE:
-        return None
     return unrecorded.get(token) or reader.run_query(load_token_uses, [token]).get(token) or None
 
 
@@ -42,15 +39,11 @@ class TokenUseTracker:
 
     async def unrecorded_uses(self) -> dict[int, int]:
         """Return the times, by token id, that this node and the members that respond have noted."""
-        if not self._is_supported():
-            return {}
         await self._collect_from_peers()
         return dict(self._noted)
 
     async def run_round(self) -> None:
         """Record the noted uses if this node leads. After a failure, such as a full disk, they stay noted."""
-        if not self._is_supported():
-            return
         self._drop_obsolete_notes()
         if not self._consensus.is_leader:
             return
@@ -58,9 +51,6 @@ class TokenUseTracker:
         uses = iter(sorted(self._noted.items()))
         while batch := [*islice(uses, TOKEN_USES_PER_COMMAND_MAX)]:
             await self._proposer.propose(RecordTokenUse(batch))
-
-    def _is_supported(self) -> bool:
-        return self._reader.applied_position().format >= Since.TOKEN_USE
 
     def _drop_obsolete_notes(self) -> None:
         """Drop what is recorded, belongs to a deleted token, or was noted while the clocks were ahead."""

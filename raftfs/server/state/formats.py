@@ -9,12 +9,10 @@ from typing import Final
 
 import msgspec
 
-from raftfs.common import permissions, policy_rules
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import added_fields, fields_with_nested_additions
-from raftfs.server.state.rules import RULES
 
 SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
     # The secrets with which S3 clients sign requests; a row is deleted with its token.
@@ -337,39 +335,12 @@ def min_format_for_records(value: object) -> int:
 
 
 def min_format_to_propose(command: c.Command) -> int:
-    """Like ``min_format_for_command``, but also for the fields of all nested records, and for values that an older
-    format decodes and then rejects. The state machine must not use this: it has to reject those at the same point as an
-    older release, after other checks."""
+    """Like ``min_format_for_command``, but also for the fields of all nested records. The state machine must not use
+    this: it has to reject a command at the same point as the release of the active format."""
     needed = min_format_for_command(command)
     for name in fields_with_nested_additions(type(command)):
         needed = max(needed, min_format_for_records(getattr(command, name)))
-    operations = command.operations if isinstance(command, c.Transaction) else [command]
-    if any(isinstance(one, c.ConfigureBucket) and "expendable_history" in one.names for one in operations):
-        needed = max(needed, Since.EXPENDABLE_HISTORY)
-    if isinstance(command, (c.TokenCreate, c.SetUser, c.CreateDependentKey, c.ImportToken)):
-        name = command.token.name if isinstance(command, c.ImportToken) else command.name
-        if _has_punctuation(name):
-            needed = max(needed, Since.KEY_ID_PUNCTUATION)
-    if isinstance(command, (c.TokenCreate, c.SetBinding, c.CreatePersonalKey)) and any(
-        map(permissions.is_restricted, command.grants)
-    ):
-        return max(needed, Since.ACTIONS)
-    grants = []
-    if isinstance(command, (c.SetAccessPolicy, c.SetUser)):
-        grants = [grant for policy in _policies_in(command) for grant in policy.grants]
-        if policy_rules.names_user(grants):  # format 6 would take the variable for a directory's name
-            return max(needed, Since.POLICY_RULES)
-    elif isinstance(command, (c.CreateDependentKey, c.UpdateServiceAccount, c.ImportToken)):
-        grants = command.restriction or []
-    if any(map(permissions.has_wildcard, grants)):
-        return max(needed, Since.POLICY_RULES)
     return needed
-
-
-def _has_punctuation(name: str) -> bool:
-    """Return True for a valid name of a token that older formats reject."""
-    rules = RULES[Since.KEY_ID_PUNCTUATION]
-    return rules.token_name.fullmatch(name) is not None and rules.plain_name.fullmatch(name) is None
 
 
 def _policies_in(command: c.SetAccessPolicy | c.SetUser) -> list[c.AccessPolicy]:

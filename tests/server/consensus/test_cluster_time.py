@@ -29,12 +29,10 @@ class FakeMember:
     def wall_ms(self) -> int:
         return self.true_ms() + self.ahead_ms
 
-    def receive_clocks(self, **ahead_ms: int | None) -> None:
-        """Receive acknowledgements with clocks that are ``ahead_ms`` ahead; None stands for a release that sends
-        none."""
+    def receive_clocks(self, **ahead_ms: int) -> None:
+        """Receive acknowledgements with clocks that are ``ahead_ms`` ahead."""
         for peer, ahead in ahead_ms.items():
-            reported_ms = None if ahead is None else self.true_ms() + ahead
-            self.clocks.record_timestamp(peer, m.AppendAck(1, 1, 1, False, clock_ms=reported_ms))
+            self.clocks.record_timestamp(peer, m.AppendAck(1, 1, 1, False, clock_ms=self.true_ms() + ahead))
 
     @property
     def error_ms(self) -> int:
@@ -82,14 +80,6 @@ def test_cluster_time_advances_while_members_are_silent() -> None:
     assert leader.error_ms == 0
 
 
-def test_members_that_send_no_clock_are_ignored() -> None:
-    leader = FakeMember("bc")
-    leader.receive_clocks(b=None, c=None)
-    assert leader.error_ms == 0
-    leader.receive_clocks(b=0, c=DAY_MS)  # upgraded
-    assert leader.error_ms == 0
-
-
 def test_leader_uses_its_own_clock_if_it_is_close_to_the_others() -> None:
     leader = FakeMember("bc", ahead_ms=300)
     leader.receive_clocks(b=0, c=10)
@@ -109,10 +99,6 @@ def test_followers_adopt_the_leaders_time() -> None:
     follower.clocks.record_timestamp("c", m.Append(0, 1, 0, 0, 0, [], time_ms=5))  # from an older term
     follower.now_s += 100
     assert follower.error_ms == 0
-    follower.clocks.record_timestamp(
-        "b", m.Append(1, 2, 0, 0, 0, [])
-    )  # an older release sends no time: use the local clock
-    assert follower.error_ms == 60 * DAY_MS
 
 
 def test_acks_and_votes_carry_the_clock_and_appends_the_cluster_time() -> None:

@@ -54,30 +54,6 @@ async def test_new_leader_receives_only_the_bytes_that_are_not_durable(
             assert exchange.headers[header] == sent[0].headers[header]
 
 
-async def test_leader_of_an_older_release_receives_parts_as_a_staged_upload(
-    open_frontend: OpenFrontend, http: aiohttp.ClientSession
-) -> None:
-    """Staged parts create no file and carry no preconditions; only the last request does."""
-    targets, taken, size = [], 0, PART_BYTES_MAX + 5
-
-    async def older(exchange: Exchange) -> None:
-        nonlocal taken
-        if "size=" in exchange.target:
-            problem = b'{"detail": "unknown query parameter \'size\'; allowed here: ack, offset"}'
-            await exchange.respond(400, problem, Raftfs_Error="invalid_request", Raftfs_Outcome="not_applied")
-            return
-        taken += len(await exchange.read_body())
-        targets.append((exchange.target.partition("upload=")[0], "if-none-match" in exchange.headers))
-        await exchange.respond(*((201,) if taken == size else (204, b"")), Upload_Offset=str(taken))
-
-    async with ScriptedNode(older) as node, open_frontend([node.url]) as frontend:
-        headers = {"If-None-Match": "*"}
-        data = io.BytesIO(bytes(size))
-        async with http.put(f"{frontend.url}/v1/files/a%20b?ack=all", data=data, headers=headers) as response:
-            assert response.status == 201
-    assert targets == [("/v1/uploads?path=/a%20b&ack=all&", False), ("/v1/files/a%20b?ack=all&", True)]
-
-
 async def test_lost_response_to_the_last_part_is_recovered_by_a_retry(
     open_frontend: OpenFrontend, http: aiohttp.ClientSession
 ) -> None:

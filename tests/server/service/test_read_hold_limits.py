@@ -6,7 +6,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service.garbage_collection.hold_report import HOLD_REPORT_READERS_MAX, update_hold_report
-from raftfs.server.service.read_holds import HELD_REVISIONS_MAX, READ_HOLDS_MAX, Claim, ReadHolds
+from raftfs.server.service.read_holds import READ_HOLDS_MAX, Claim, ReadHolds
 from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.support.three_services import LINEAR, FakeCluster
@@ -42,13 +42,6 @@ async def test_held_directories_are_few_because_each_step_of_pruning_reads_them_
     holds = ReadHolds()
     claims = [Claim(ReadHold("/d", revision), True, "", "listing") for revision in range(READ_HOLDS_MAX)]
     assert sum(holds.renew(claim, 1000) for claim in claims) <= 2048
-
-
-async def test_status_of_a_member_has_only_the_revisions_of_its_oldest_readers() -> None:
-    holds = ReadHolds()
-    for revision in range(HELD_REVISIONS_MAX + 1):
-        holds.renew(Claim(ReadHold("/f", revision), False, "", "open"), 1000)
-    assert holds.revisions() == tuple(range(HELD_REVISIONS_MAX))
 
 
 async def test_status_names_a_bounded_number_of_readers(three: FakeCluster) -> None:

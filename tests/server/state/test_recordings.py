@@ -131,7 +131,7 @@ def test_fields_of_nested_records_that_the_last_release_lacked_are_declared_as_a
     for command in get_args(Command):
         if command.properties.since <= format:
             released.update(record_types_in_format(command, format))
-    # Bucket settings are encoded by name, and ``min_format_to_propose`` checks those names.
+    # Bucket settings are encoded by name.
     records = [kind for kind in released - set(get_args(Command)) if kind.__struct_config__.array_like]
     declared = {kind: len(fields_in_format(kind, format)) for kind in records}
     assert declared == {kind: recorded.get(kind) for kind in records}

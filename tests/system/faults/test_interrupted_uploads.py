@@ -18,7 +18,6 @@ from tests.support.clusters import run_cluster, verify_converged, wait_until
 from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB
 from tests.support.http_requests import fetch, put_local, send
-from tests.support.next_release import build_release
 from tests.support.processes import background_process
 
 SIZE = 40 * MIB
@@ -136,20 +135,6 @@ def put_while_leaders_die(cluster: LocalCluster) -> None:
 @pytest.mark.deep
 def test_single_request_put_through_the_frontend_survives_leader_failures(cluster: LocalCluster) -> None:
     put_while_leaders_die(cluster)
-
-
-@pytest.mark.deep
-def test_single_request_put_survives_failures_of_leaders_of_an_older_release(tmp_path: Path) -> None:
-    """The older release does not support PUT in parts. Each killed leader restarts with the current release."""
-    edit = ("server/api/files/writing.py", "_ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE,", "_ACL, *_UPLOAD_PARAMETERS,")
-    older = build_release(tmp_path, edit)
-    with run_cluster() as cluster:
-        for node in cluster.nodes:
-            cluster.stop(node)
-            cluster.start(node, program=older.program)
-        rejected = send(cluster.node_urls[cluster.leader()], "PUT", f"/v1/files/f?upload={'n' * 32}&size=2", body=b"x")
-        assert (rejected.status, rejected.code) == (400, "invalid_request")
-        put_while_leaders_die(cluster)
 
 
 @pytest.mark.deep  # writes 8 GiB

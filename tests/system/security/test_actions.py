@@ -11,7 +11,6 @@ import pytest
 
 from raftfs import AsyncClient, errors
 from raftfs.common.permissions import ACTIONS
-from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.protocol.routes import ROUTES
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.canary_cluster import CANARIES, Caller, CanaryCluster, plant_canaries
@@ -223,19 +222,6 @@ async def test_writes_and_exports_reveal_no_more_than_the_actions_allow(world: C
     target = fill_in(f"/v1/export?path={_F}&revision=<old>&data_since=0", values)
     assert (await world.do("GET", target))["entries"][0]["data"]
     assert not (await world.do("GET", target, token=application.token))["entries"][0]["data"]
-
-
-async def test_older_replicator_is_not_shown_tokens_with_actions(world: CanaryCluster) -> None:
-    """Release 0.2.0 cannot parse them, and would replicate neither files nor revocations."""
-    await _create_key(world, "put", "/team")
-
-    async def roles(target: str, **headers: str) -> set[str]:
-        listed = await world.do("GET", target, headers=headers)
-        return {grant["role"] for token in listed["tokens"] for grant in token["grants"]}
-
-    assert {"reader"} <= await roles("/v1/tokens?hashes") <= {"reader", "writer", "admin"}
-    assert "put" in await roles("/v1/tokens?hashes", **{CHECKS_ACTIONS: "true"})
-    assert "put" in await roles("/v1/tokens")
 
 
 async def test_below_admits_a_directory_but_no_file_at_the_prefix(world: CanaryCluster) -> None:

@@ -6,14 +6,13 @@ from typing import Any, Final
 
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import ROOT
-from raftfs.errors import Conflict, InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.models import users as models
 from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
 from raftfs.server.api.access.access_policy_translation import (
     access_policy,
     built_in_access_policy,
     check_users_of,
-    has_access_policies,
     resolve_access_policy,
 )
 from raftfs.server.api.access.tokens import grants_json
@@ -41,8 +40,7 @@ class AccessPolicyRoutes(RouteGroup):
         def respond(reader: Reader) -> Response:
             policies = {name: built_in_access_policy(name) for name in CANNED_POLICIES}
             with reader.transaction():
-                if has_access_policies(reader):
-                    policies |= {policy.name: policy for policy in reader.run_query(iter_access_policies)}
+                policies |= {policy.name: policy for policy in reader.run_query(iter_access_policies)}
             return json_response({"policies": [_policy_json(policies[name]) for name in sorted(policies)]})
 
         return await self.service.list_thread.call(respond)
@@ -70,7 +68,6 @@ class AccessPolicyRoutes(RouteGroup):
             201: ResponseSpec("The policy was created.", models.AccessPolicy),
             200: ResponseSpec("The policy was replaced. Its users have the new permissions.", models.AccessPolicy),
         },
-        raises=(UpgradeUnfinished,),
     )
     async def set(self, request: Request, write: WriteOptions, body: models.AccessPolicyRequest) -> Response:
         require_role("admin", ROOT)
@@ -88,7 +85,7 @@ class AccessPolicyRoutes(RouteGroup):
         "Delete an access policy that is not attached to any user.",
         text=f"{UNRESTRICTED_ONLY} A built-in policy gets its original document back.",
         responses={204: ResponseSpec("The policy was deleted.")},
-        raises=(Conflict, NotFound, UpgradeUnfinished),
+        raises=(Conflict, NotFound),
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         try:

@@ -10,7 +10,6 @@ from functools import cache
 
 from raftfs import models
 from raftfs.common import policy_rules
-from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
 from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy
 from raftfs.models.iam_policy import CANNED_POLICIES, translate_policy
@@ -39,14 +38,10 @@ def restriction(document: str, parent: str) -> list[Grant]:
 
 def resolve_access_policy(reader: Reader, name: str) -> AccessPolicy | None:
     """Return a stored or built-in policy."""
-    stored = reader.run_query(find_access_policy, name) if has_access_policies(reader) else None
+    stored = reader.run_query(find_access_policy, name)
     if stored is None and name in CANNED_POLICIES:
         return built_in_access_policy(name)
     return stored
-
-
-def has_access_policies(reader: Reader) -> bool:
-    return reader.applied_position().format >= Since.USERS
 
 
 def check_attachments(user: str, names: Collection[str], reader: Reader) -> None:

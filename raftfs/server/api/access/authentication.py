@@ -18,7 +18,7 @@ from raftfs.common.paths import ROOT
 from raftfs.common.protocol.headers import GRANTS_DIGEST, PROBE
 from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.common.redaction import Secret, redact
-from raftfs.errors import Forbidden, RaftfsError, Unauthorized
+from raftfs.errors import Forbidden, InvalidRequest, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
@@ -31,7 +31,7 @@ _ROOT_AUTHOR: Final = Author("root", "root")
 _DOWNLOAD_ROUTES: Final = ("files", "archive")
 _PUBLIC_ROUTES: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
 _REVISION: Final = re.compile(r"[0-9]{1,18}")  # fits into an integer of SQLite
-_PROBE_SCOPES: Final = {"all": Scope.ACLS, "shares": Scope.ACL_SHARES}  # older gateways send "true"
+_PROBE_SCOPES: Final = {"all": Scope.ACLS, "shares": Scope.ACL_SHARES}
 
 
 class Authenticator:
@@ -239,7 +239,9 @@ def describe_public_read(request: Request) -> PublicRead:
     probe = request.headers.get(header_names.ACL_ONLY)
     if probe is None:
         return PublicRead(request.path, prefix)
-    return PublicRead(request.path, prefix, _PROBE_SCOPES.get(probe, Scope.FILE_ACLS))
+    if probe not in _PROBE_SCOPES:
+        raise InvalidRequest(f"the header {header_names.ACL_ONLY} must be 'all' or 'shares'")
+    return PublicRead(request.path, prefix, _PROBE_SCOPES[probe])
 
 
 @lru_cache(256)

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import ROOT, normalize
-from raftfs.errors import NotFound, UpgradeUnfinished
+from raftfs.errors import NotFound
 from raftfs.models.binding_conditions import (
     all_conditions,
     binding_warnings,
@@ -46,7 +46,6 @@ class BindingRoutes(RouteGroup):
             201: ResponseSpec("The binding was created.", Binding),
             200: ResponseSpec("The binding was replaced, or is unchanged.", Binding),
         },
-        raises=(UpgradeUnfinished,),
     )
     async def set(self, request: Request, write: WriteOptions, body: BindingRequest) -> Response:
         require_role("admin", ROOT)  # before a rejection can reveal the claims in use
@@ -75,7 +74,7 @@ class BindingRoutes(RouteGroup):
         "Delete a binding, and revoke the sessions and personal keys that depend on it.",
         text="Requires `admin:/`.",
         responses={204: ResponseSpec("The binding was deleted.")},
-        raises=(NotFound, UpgradeUnfinished),
+        raises=(NotFound,),
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(commands.DeleteBinding(request.path), write)

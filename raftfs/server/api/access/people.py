@@ -6,7 +6,7 @@ from typing import Final
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
-from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound
 from raftfs.models import TokenEntry, TokenList
 from raftfs.models.sign_in import PersonalKeyRequest
 from raftfs.server.api.access.tokens import created_token_response, token_json
@@ -102,7 +102,7 @@ class PeopleRoutes(RouteGroup):
         "bindings prevent it.",
         query=_REVOKE_QUERY,
         responses={204: ResponseSpec("The person's tokens were revoked.")},
-        raises=(NotFound, UpgradeUnfinished),
+        raises=(NotFound,),
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         person, query = _parse_person(request.path), request.query

@@ -2,7 +2,7 @@
 
 An S3 gateway names the key of each request in the Authorization header, which authenticates nobody. The node rejects a
 revoked key exactly as it would a revoked token, and so saves the gateway a separate read of the key for each request.
-A key with roles has full access and no rate limit, as in earlier releases. Actions and policies are enforced.
+A key with roles has full access and no rate limit. Actions and policies are enforced.
 """
 
 import re

@@ -6,7 +6,6 @@ from typing import Any, Final
 from raftfs import limits
 from raftfs.common.http import Request, Response, json_response, problem_response
 from raftfs.common.http.rate_limits import AddressRateLimiter
-from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     AlreadyExists,
     AuthorizationPending,
@@ -18,7 +17,6 @@ from raftfs.errors import (
     NotFound,
     ProviderUnavailable,
     SignInFailed,
-    UpgradeUnfinished,
 )
 from raftfs.models import TokenEntry
 from raftfs.models.sign_in import DeviceAuthorization, ProviderDetails, ProviderList, RejectedSignInList, SignInRequest
@@ -100,7 +98,6 @@ class SignInRoutes(RouteGroup):
             AuthorizationPending,
             NoBinding,
             AlreadyExists,
-            UpgradeUnfinished,
         ),
     )
     async def sign_in(self, request: Request, write: WriteOptions, body: SignInRequest) -> Response:
@@ -136,11 +133,9 @@ class SignInRoutes(RouteGroup):
         text=f"Each node keeps the last {limits.SIGN_IN_REJECTIONS_MAX} with claims, and as many without, until it "
         "restarts. The responding node collects them from all members.",
         responses={200: ResponseSpec("The rejected sign-ins.", RejectedSignInList)},
-        raises=(UpgradeUnfinished,),
     )
     async def rejections(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        self.service.proposer.require_data_format(Since.REJECTED_SIGN_INS)
         return json_response((await self.service.sign_in.rejections.collect()).model_dump())
 
 

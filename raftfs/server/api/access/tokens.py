@@ -3,14 +3,12 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftfs.common import permissions
 from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.redaction import RedactedDict, redact
-from raftfs.compatibility.formats import Since
-from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
 from raftfs.server.api.access.s3_keys import restriction_of
@@ -59,7 +57,6 @@ class TokenRoutes(RouteGroup):
                 FLAG_SCHEMA,
             ),
         ),
-        headers=(Parameter(CHECKS_ACTIONS, "With `hashes`, also list the tokens that are restricted to actions."),),
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -67,16 +64,13 @@ class TokenRoutes(RouteGroup):
         if with_hashes:
             require_role("admin", ROOT)
         uses = {} if with_hashes else await self.service.token_use.unrecorded_uses()
-        is_older_replicator = with_hashes and CHECKS_ACTIONS not in request.headers
 
         def respond(reader: Reader) -> Response:
             entries = []
             with reader.transaction():
                 for token in revocable_tokens(reader):
                     if with_hashes and token.has_changing_grants:
-                        continue  # an older replicator would copy it as a token with fixed grants
-                    if is_older_replicator and any(map(permissions.is_restricted, token.grants)):
-                        continue  # it would reject the whole list, and stop replicating
+                        continue  # a copy by its hash would be a token with fixed grants
                     entry = token_json(reader, token, uses)
                     if with_hashes:
                         entry["sha256"] = token.digest and token.digest.hex()
@@ -107,7 +101,7 @@ class TokenRoutes(RouteGroup):
         text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions. "
         "The new token expires no later than yours, and shares your rate limit, unless yours is an issuer.",
         body=TokenRequest,
-        raises=(AlreadyExists, NotFound, PreconditionFailed, UpgradeUnfinished),
+        raises=(AlreadyExists, NotFound, PreconditionFailed),
         responses={
             201: ResponseSpec("The token was created.", TokenEntry),
             200: ResponseSpec("The token already exists.", TokenEntry),
@@ -142,7 +136,7 @@ class TokenRoutes(RouteGroup):
         text="It never exceeds your token's current permissions, and ends with your token at the latest. Root tokens, "
         "sessions, service accounts and temporary keys cannot create one.",
         body=TemporaryKeyRequest,
-        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+        raises=(AlreadyExists, NotFound),
         responses={201: ResponseSpec("The key exists. Its name is the access key ID.", TokenEntry)},
     )
     async def create_temporary_key(self, request: Request, write: WriteOptions, body: TemporaryKeyRequest) -> Response:
@@ -181,7 +175,7 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"there is no S3 key {request.path!r}")
         data_format = self.service.reader.applied_position().format
         headers = {header_names.DATA_FORMAT: str(data_format)}
-        if current_caller().is_trusted and data_format >= Since.S3_KEY_CHECK:
+        if current_caller().is_trusted:
             headers[header_names.CHECKS_S3_KEYS] = "true"
         token = self.service.reader.run_query(find_token, name=request.path)
         restriction = None if token is None else restriction_of(token)

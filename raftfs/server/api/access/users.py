@@ -9,7 +9,7 @@ from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.common.paths import ROOT
 from raftfs.common.redaction import redact
-from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, NotFound
 from raftfs.models import users as models
 from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
 from raftfs.server.api.access.access_policies import UNRESTRICTED_ONLY
@@ -76,7 +76,7 @@ class UserRoutes(RouteGroup):
             201: ResponseSpec("The user was created.", models.User),
             200: ResponseSpec("The user was changed, or is unchanged.", models.User),
         },
-        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+        raises=(AlreadyExists, NotFound),
     )
     async def set(self, request: Request, write: WriteOptions, body: models.UserRequest) -> Response:
         name = request.path
@@ -104,7 +104,7 @@ class UserRoutes(RouteGroup):
         text=UNRESTRICTED_ONLY,
         body=models.AttachmentRequest,
         responses={200: ResponseSpec("The user has the new permissions.", models.AttachmentResult)},
-        raises=(NotFound, UpgradeUnfinished),
+        raises=(NotFound,),
     )
     async def change_access_policies(
         self, request: Request, write: WriteOptions, body: models.AttachmentRequest
@@ -178,7 +178,7 @@ class ServiceAccountRoutes(RouteGroup):
             201: ResponseSpec("The service account was created.", models.ServiceAccount),
             200: ResponseSpec("An identical service account exists.", models.ServiceAccount),
         },
-        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+        raises=(AlreadyExists, NotFound),
     )
     async def create(self, request: Request, write: WriteOptions, body: models.ServiceAccountRequest) -> Response:
         request.subject = body.name
@@ -212,7 +212,7 @@ class ServiceAccountRoutes(RouteGroup):
         text="Only its parent can, or `admin:/` without an expiry or a rate limit, or an issuer.",
         body=models.ServiceAccountPatch,
         responses={200: ResponseSpec("The service account was changed.", models.ServiceAccount)},
-        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+        raises=(AlreadyExists, NotFound),
     )
     async def update(self, request: Request, write: WriteOptions, body: models.ServiceAccountPatch) -> Response:
         name = request.path

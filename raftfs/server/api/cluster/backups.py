@@ -8,8 +8,6 @@ from typing import Any, TypeAlias
 from raftfs.common import encryption, paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.thread_pool import to_thread
-from raftfs.compatibility.formats import Since
-from raftfs.errors import UpgradeUnfinished
 from raftfs.models.configuration import ADMIN_SECTIONS, ConfigurationPage, SealedSecrets
 from raftfs.models.monitoring import BackupReportList, BackupRequest
 from raftfs.server.api.cluster.configuration import read_configuration_page
@@ -31,11 +29,9 @@ class BackupRoutes(RouteGroup):
         "List the latest backup of each destination.",
         text="Requires the `admin` role on `/`.",
         responses={200: ResponseSpec("The reported backups.", BackupReportList)},
-        raises=(UpgradeUnfinished,),
     )
     async def list(self, request: Request) -> Response:
         await self.service.context.consensus.barrier(timeout_s=request.remaining_s())
-        self.service.proposer.require_data_format(Since.BACKUP_REPORTS)
         now_ms = self.service.access.lease_time_ms()
         backups = [
             {
@@ -56,7 +52,6 @@ class BackupRoutes(RouteGroup):
         text="Requires `reader:/`, which a backup needs anyway. Replaces the previous report for the destination.",
         body=BackupRequest,
         responses={204: ResponseSpec("The report was recorded.")},
-        raises=(UpgradeUnfinished,),
     )
     async def report(self, request: Request, write: WriteOptions, body: BackupRequest) -> Response:
         command = command_from(ReportBackup, body, size=body.bytes)
@@ -68,7 +63,6 @@ class BackupRoutes(RouteGroup):
         "Export the bindings, credentials and share links, encrypted to the node's `backup_recipients`.",
         text="Requires `reader:/`. The caller cannot choose the keys, so it cannot read the result.",
         responses={200: ResponseSpec("The encrypted records, if the node has recipients.", SealedSecrets)},
-        raises=(UpgradeUnfinished,),
     )
     async def secrets(self, request: Request) -> Response:
         require_role("reader", paths.ROOT)

@@ -10,7 +10,6 @@ from raftfs import errors, limits
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import HOLD_PREFIX
-from raftfs.compatibility.formats import Since
 from raftfs.models import configuration as models
 from raftfs.models.configuration import ADMIN_SECTIONS, SECRET_SECTIONS, SECTIONS, SITE_SETTINGS
 from raftfs.server.api.cluster.configuration_records import bucket_record, import_command, to_record
@@ -60,7 +59,6 @@ class ConfigurationRoutes(RouteGroup):
         "are withheld. An export of `tokens` or `links` contains secrets, and is recorded in the audit log.",
         query=(_SECTIONS, CURSOR, _STAMP),
         responses={200: ResponseSpec("One page of the configuration.", models.ConfigurationPage)},
-        raises=(errors.UpgradeUnfinished,),
     )
     async def export(self, request: Request) -> Response:
         require_role("reader", paths.ROOT)
@@ -110,7 +108,6 @@ class ConfigurationRoutes(RouteGroup):
             errors.NotFound,
             errors.PreconditionFailed,
             errors.Pruned,
-            errors.UpgradeUnfinished,
         ),
     )
     async def import_record(self, request: Request, write: WriteOptions, body: models.ImportRequest) -> Response:
@@ -127,7 +124,6 @@ class ConfigurationRoutes(RouteGroup):
         text="Requires `admin:/`. Nothing changes if both are far enough ahead already.",
         body=models.Counters,
         responses={204: ResponseSpec("Neither counter will repeat a number of the other cluster.")},
-        raises=(errors.UpgradeUnfinished,),
     )
     async def skip_counters(self, request: Request, write: WriteOptions, body: models.Counters) -> Response:
         await self.service.proposer.write(SkipCounters(max(body.revision, body.fencing_token)), write)
@@ -151,8 +147,6 @@ def read_configuration_page(
     sections: Collection[str], cursor: str | None, now_ms: int, reader: Reader
 ) -> models.ConfigurationPage:
     """Return a page of these sections, whoever the caller is. Call this in a read transaction."""
-    if reader.applied_position().format < Since.IMPORTS:
-        raise errors.UpgradeUnfinished(f"exporting the configuration requires data format {Since.IMPORTS}")
     page = models.ConfigurationPage(configuration={}, stamp=_stamp(reader), next=None)
     if cursor is None:
         _add_unpaged_parts(page, sections, now_ms, reader)

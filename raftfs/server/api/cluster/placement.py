@@ -4,7 +4,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.http import Request, Response, json_response
-from raftfs.errors import Conflict, PreconditionFailed, UpgradeUnfinished
+from raftfs.errors import Conflict, PreconditionFailed
 from raftfs.models import PlacementReport, PlacementRequest
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -33,7 +33,7 @@ class PlacementRoutes(RouteGroup):
         "move and the resulting capacity. Nothing is changed.",
         query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS, _WITNESS),
         responses={200: ResponseSpec("The placement, as seen by the responding node.", PlacementReport)},
-        raises=(Conflict, UpgradeUnfinished),
+        raises=(Conflict,),
     )
     async def get_placement(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
@@ -50,7 +50,7 @@ class PlacementRoutes(RouteGroup):
         text="Each member then fetches the chunks that are assigned to it, and evicts its surplus replicas once the "
         "other members have them.",
         body=PlacementRequest,
-        raises=(Conflict, PreconditionFailed, UpgradeUnfinished),
+        raises=(Conflict, PreconditionFailed),
         responses={200: ResponseSpec("The previous placement, with the new placement as its `plan`.", PlacementReport)},
     )
     async def change_placement(self, request: Request, write: WriteOptions, body: PlacementRequest) -> Response:

@@ -7,8 +7,7 @@ import msgspec
 from raftfs import limits
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import ROOT, is_inside, normalize
-from raftfs.compatibility.formats import Since
-from raftfs.errors import PreconditionFailed, Pruned, UpgradeUnfinished
+from raftfs.errors import PreconditionFailed, Pruned
 from raftfs.models import replication as shapes
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -119,9 +118,9 @@ class StandbyRoutes(RouteGroup):
     @operation(
         "GET /v1/follow/changes",
         "List the paths whose versions have changed without an event.",
-        text="Requires `reader:/` and data format 6. Without `after`, the response has only the latest cursor.",
+        text="Requires `reader:/`. Without `after`, the response has only the latest cursor.",
         query=(*FRESHNESS_QUERY, _AFTER, _UNTIL),
-        raises=(Pruned, UpgradeUnfinished),
+        raises=(Pruned,),
         responses={200: ResponseSpec("One page of the changes.", shapes.VersionChanges)},
     )
     async def version_changes(self, request: Request) -> Response:
@@ -130,8 +129,6 @@ class StandbyRoutes(RouteGroup):
         until = request.query.get("until")
 
         def read(reader: Reader) -> Response:
-            if reader.applied_position().format < Since.KEPT_VERSIONS:
-                raise UpgradeUnfinished("listing the changes of versions requires data format 6: finish the upgrade")
             revision = reader.revision() if until is None else min(until, reader.revision())
             changes = reader.run_query(read_version_changes, after, revision, limits.PAGE_ENTRIES_DEFAULT)
             return json_response(changes._asdict())
@@ -165,8 +162,8 @@ class StandbyRoutes(RouteGroup):
         after_id = request.query.get("after_id") or 0
 
         def read(reader: Reader) -> Response:
-            progress = reader.run_query(load_replication_progress, reader.applied_position().format)
-            own_until = shapes.Progress.model_validate_json(progress or b"{}").own_until
+            progress = reader.run_query(load_replication_progress)
+            own_until = shapes.Progress.model_validate_json(progress).own_until
             rows = reader.run_query(list_withheld, top, after, after_id, limits.PAGE_ENTRIES_DEFAULT, own_until)
             return json_response({"entries": [row._asdict() for row in rows]})
 
@@ -187,9 +184,9 @@ class StandbyRoutes(RouteGroup):
 
 
 def _progress_fields(reader: Reader) -> dict[str, object]:
-    progress = reader.run_query(load_replication_progress, reader.applied_position().format)
-    if progress is None or not has_role("admin", ROOT):
+    if not has_role("admin", ROOT):
         return {}
+    progress = reader.run_query(load_replication_progress)
     return {"progress": msgspec.json.decode(progress), "withheld": reader.run_query(load_withheld_totals)._asdict()}
 
 

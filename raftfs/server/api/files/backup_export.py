@@ -7,7 +7,6 @@ from raftfs import errors, limits, models
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import ROOT
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
 from raftfs.models import version_export as shapes
 from raftfs.server.api.files.reading import respond_with_export
 from raftfs.server.api.files.version_export import parse_paths
@@ -27,8 +26,7 @@ class BackupExportRoutes(RouteGroup):
     @operation(
         "GET /v1/export/changes",
         "List the paths whose exports may differ between two revisions.",
-        text="Requires `reader:/` and data format 6. Without parameters, the response has only the latest `revision` "
-        "and `cursor`.",
+        text="Requires `reader:/`. Without parameters, the response has only the latest `revision` and `cursor`.",
         query=(
             *FRESHNESS_QUERY,
             Parameter("since", "Start after this revision. Defaults to `until`.", int_schema()),
@@ -36,7 +34,7 @@ class BackupExportRoutes(RouteGroup):
             Parameter("after", "Also list the changes without an event that follow this `cursor`."),
         ),
         responses={200: ResponseSpec("One page of paths.", shapes.ChangedPaths)},
-        raises=(errors.Pruned, errors.UpgradeUnfinished),
+        raises=(errors.Pruned,),
     )
     async def export_changes(self, request: Request) -> Response:
         require_history_access()
@@ -45,8 +43,6 @@ class BackupExportRoutes(RouteGroup):
         after = request.query.get("after")
 
         def read(reader: Reader) -> Response:
-            if reader.applied_position().format < Since.KEPT_VERSIONS:
-                raise errors.UpgradeUnfinished("listing changed paths requires data format 6: finish the upgrade")
             last = reader.revision() if until is None else until
             first = last if since is None else since
             page: ChangedPathsPage = reader.run_query(read_changed_paths, first, last, after, reader.revision())

@@ -11,10 +11,9 @@ from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, Versioning
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
-from raftfs.compatibility.formats import Since
 from raftfs.models import buckets as models
 from raftfs.models.public_access import in_effect
-from raftfs.server.api.files.bucket_policies import bucket_path, bucket_policy_command, read_policy_document
+from raftfs.server.api.files.bucket_policies import bucket_path, read_policy_document
 from raftfs.server.api.files.history_policies import history_policy_model
 from raftfs.server.api.files.object_lock import object_lock_configuration_command, object_lock_configuration_json
 from raftfs.server.api.files.quotas import quota_json
@@ -24,7 +23,6 @@ from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import CURSOR, FLAG_SCHEMA, FRESHNESS_QUERY, int_schema
 from raftfs.server.service import ReadOptions, WriteOptions, public_shares, required_actions
 from raftfs.server.service.authorization import has_role, readable_subtrees, require_role
-from raftfs.server.service.files.bucket_compatibility import for_active_format
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.service.public_sources import PublicSources
 from raftfs.server.state import Reader
@@ -34,12 +32,11 @@ from raftfs.server.state.commands import (
     Operation,
     Remove,
     SetMetadata,
-    ShareRevoke,
     Transaction,
 )
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.queries.key_history import KeyHistoryPage
-from raftfs.server.state.reads.access import read_bucket_policy_shares, read_public_shares_of
+from raftfs.server.state.reads.access import read_public_shares_of
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import fill_version_ids, list_key_history, read_kept_usage
 from raftfs.server.state.reads.listings import list_entries
@@ -101,7 +98,7 @@ class BucketRoutes(RouteGroup):
         "even if an earlier bucket with this name was public.",
         body=models.BucketRequest,
         responses={201: _BUCKET_RESPONSE},
-        raises=(errors.AlreadyExists, errors.UpgradeUnfinished),
+        raises=(errors.AlreadyExists,),
     )
     async def create(self, request: Request, write: WriteOptions, body: models.BucketRequest) -> Response:
         path = bucket_path(request)
@@ -118,7 +115,6 @@ class BucketRoutes(RouteGroup):
         if body.object_lock is not None:
             steps.append(object_lock_configuration_command(path, body.object_lock))
 
-        await self._end_public_access_if_missing(path, write)
         try:
             await self.service.transactions.run(Transaction([], steps), {}, write)
         except errors.AlreadyExists:
@@ -138,7 +134,6 @@ class BucketRoutes(RouteGroup):
             errors.Conflict,
             errors.PreconditionFailed,
             errors.ObjectLocked,
-            errors.UpgradeUnfinished,
         ),
     )
     async def configure(self, request: Request, write: WriteOptions, body: models.BucketPatch) -> Response:
@@ -150,10 +145,7 @@ class BucketRoutes(RouteGroup):
             detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"
             raise errors.Conflict(detail, outcome="not_applied")
         await self.service.proposer.propose(
-            for_active_format(command, self.service.reader),
-            timeout_s=write.timeout_s,
-            key=write.key,
-            request_hash=request_fingerprint(command),
+            command, timeout_s=write.timeout_s, key=write.key, request_hash=request_fingerprint(command)
         )
         return await when_cached(self._written_response, path, 200)
 
@@ -172,23 +164,15 @@ class BucketRoutes(RouteGroup):
         command = Remove(path, "directory", recursive=is_forced)
         self.service.access.authorize(command)
         await self.service.proposer.read_barrier_as_leader(write)
-        position = self.service.reader.applied_position()
-        if not is_forced and position.format >= Since.KEY_COMMANDS:  # the search for versions takes many reads
-            command = Remove(path, "directory", unchanged_since=position.revision)
+        if not is_forced:  # the search for versions takes many reads
+            command = Remove(path, "directory", unchanged_since=self.service.reader.applied_position().revision)
         if not is_forced and await self._has_versions(path, request):
             raise errors.DirectoryNotEmpty(f"the bucket {path[1:]} has files or versions", outcome="not_applied")
         await self.service.proposer.write(command, write)
-        try:
-            await self._end_public_access_if_missing(path, write)
-        except errors.RaftfsError as error:
-            detail = f"the bucket was deleted, but its name may still be public: {error.detail}"
-            raise errors.Unavailable(detail, outcome="applied") from None
         return Response(status=204)
 
     def _with_default_settings(self, body: models.BucketRequest) -> models.BucketRequest:
         if body.versioning is not None or body.object_lock is not None or "expendable_history" in body.setting_names:
-            return body
-        if self.service.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
             return body
         return body.model_copy(update={"expendable_history": True})
 
@@ -221,21 +205,6 @@ class BucketRoutes(RouteGroup):
                 if one.until is None or (has_policy and one.is_kept) or not versioning.predates(one.until):
                     return True
         return False
-
-    async def _end_public_access_if_missing(self, path: str, write: WriteOptions) -> None:
-        """Revoke the ACL and the policy of a name that has no bucket, so that a new one does not inherit them. From
-        format 10 on, the state machine does that."""
-        reader = self.service.reader
-        if reader.applied_position().format >= Since.ENDING_PUBLIC_ACCESS:
-            return
-        with reader.transaction():
-            if reader.run_query(stat_path, path) is not None:
-                return
-            has_policy = bool(reader.run_query(read_bucket_policy_shares, path, self._now_ms()))
-        if has_policy:
-            await self.service.proposer.propose(bucket_policy_command(path, None), timeout_s=write.timeout_s)
-        for share in reader.run_query(read_public_shares_of, path, self._now_ms()):
-            await self.service.proposer.propose(ShareRevoke(share.name), timeout_s=write.timeout_s)
 
     def _written_response(self, path: str, status: int) -> Response:
         with self.service.reader.transaction():

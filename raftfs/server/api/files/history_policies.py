@@ -5,7 +5,7 @@ from functools import partial
 from raftfs.common import paths
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
-from raftfs.errors import NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import buckets as models
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -62,7 +62,7 @@ class HistoryPolicyRoutes(RouteGroup):
         "permanently deletes the versions beyond it, unless the cluster's history retains them.",
         body=models.HistoryPolicy,
         responses={200: _STATUS_RESPONSE},
-        raises=(NotFound, NotADirectory, UpgradeUnfinished),
+        raises=(NotFound, NotADirectory),
     )
     async def put(self, request: Request, write: WriteOptions, body: models.HistoryPolicy) -> Response:
         return await self._replace(request, HistoryPolicy(body.age_s, body.versions), write)
@@ -73,7 +73,6 @@ class HistoryPolicyRoutes(RouteGroup):
         text="Requires the `admin` role for the directory. The versions that neither a policy above it nor the "
         "cluster's history retains are permanently deleted.",
         responses={200: _STATUS_RESPONSE},
-        raises=(UpgradeUnfinished,),
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         return await self._replace(request, None, write)

@@ -1,14 +1,9 @@
 """Routes that delete S3 keys, and put those that end with a slash."""
 
-from msgspec.structs import replace
-
 from raftfs import errors
-from raftfs.common.disk.cached_reads import when_cached
-from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.http.request import AuditedItem
 from raftfs.common.paths import normalize
-from raftfs.compatibility.formats import Since
 from raftfs.models import keys as shapes
 from raftfs.server.api.files.writing import ENTRY_UPDATED, entry_response
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
@@ -21,7 +16,6 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.key_deletion import KeyDeletions, KeyOutcome
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state.commands import DeleteKeys, KeyDeletion, PutDirectoryKey
-from raftfs.server.state.reads.entries import stat_path
 
 
 class KeyRoutes(RouteGroup):
@@ -30,10 +24,9 @@ class KeyRoutes(RouteGroup):
         "Delete S3 keys or versions in one commit, with the directories that they leave empty.",
         text="Each key is authorized by itself, and has its own result. If a request has only one key and that is "
         "denied, the request is denied. A missing key is no error, and gets a delete marker in a bucket with "
-        "versioning. Directories with metadata or settings stay. Requires data format 8.",
+        "versioning. Directories with metadata or settings stay.",
         body=shapes.DeleteKeysRequest,
         responses={200: ResponseSpec("The result for each key.", shapes.DeletedKeys)},
-        raises=(errors.UpgradeUnfinished,),
     )
     async def delete_keys(self, request: Request, write: WriteOptions, body: shapes.DeleteKeysRequest) -> Response:
         service = self.service
@@ -54,7 +47,7 @@ class KeyRoutes(RouteGroup):
     @json_write_endpoint(
         "POST /v1/directory-keys",
         "Store an S3 key that ends with a slash as a directory with metadata.",
-        text="Creates missing parent directories, but never the bucket. Requires data format 8.",
+        text="Creates missing parent directories, but never the bucket.",
         body=shapes.DirectoryKeyRequest,
         responses={200: ENTRY_UPDATED},
         raises=(
@@ -63,7 +56,6 @@ class KeyRoutes(RouteGroup):
             errors.AlreadyExists,
             errors.NotADirectory,
             errors.PreconditionFailed,
-            errors.UpgradeUnfinished,
         ),
     )
     async def put_directory_key(
@@ -72,28 +64,12 @@ class KeyRoutes(RouteGroup):
         check_metadata(body.metadata)
         condition = to_object_condition(body.condition)
         command = command_from(PutDirectoryKey, body, path=normalize(body.path), condition=condition)
-        proposer = self.service.proposer
-        request_hash = request_fingerprint(command)
-        if not await when_cached(self._format_preserves_ownership):
-            if proposer.caught_up_term is None:  # it may lack the directory's mode
-                await proposer.read_barrier_as_leader(write)
-            command = await when_cached(self._with_ownership, command)
-        result = await proposer.propose(command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
+        result = await self.service.proposer.propose(
+            command, timeout_s=write.timeout_s, key=write.key, request_hash=request_fingerprint(command)
+        )
         response = entry_response(result)
         response.headers.update(bucket_headers(self.service.bucket_cache, command.path))
         return response
-
-    def _format_preserves_ownership(self) -> bool:
-        return self.service.reader.applied_position().format >= Since.DIRECTORY_OWNERSHIP
-
-    def _with_ownership(self, command: PutDirectoryKey) -> PutDirectoryKey:
-        """Add the directory's mode and owner, if the data format does not preserve them."""
-        if self._format_preserves_ownership():  # the barrier may have applied the switch
-            return command
-        present = self.service.reader.run_query(stat_path, command.path)
-        if present is None:
-            return command
-        return replace(command, metadata=ownership_of(present.metadata) | command.metadata)
 
 
 def _parse_key(key: shapes.KeyToDelete) -> KeyDeletion:

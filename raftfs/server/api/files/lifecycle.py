@@ -9,8 +9,7 @@ from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
-from raftfs.compatibility.formats import Since
-from raftfs.errors import NotADirectory, NotFound, PreconditionFailed, UpgradeUnfinished
+from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.models import lifecycle as models
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -60,7 +59,7 @@ class LifecycleRoutes(RouteGroup):
         "Replace all lifecycle rules of a directory.",
         body=models.LifecycleRequest,
         responses={200: _RULES_RESPONSE},
-        raises=(NotFound, NotADirectory, PreconditionFailed, UpgradeUnfinished),
+        raises=(NotFound, NotADirectory, PreconditionFailed),
     )
     async def put(self, request: Request, write: WriteOptions, body: models.LifecycleRequest) -> Response:
         command = command_from(SetLifecycle, body, path=normalize(request.path), rules=_to_records(body.rules))
@@ -73,7 +72,7 @@ class LifecycleRoutes(RouteGroup):
         text="Requires the `admin` role for the directory. Paused rules delete nothing, even after they are changed.",
         body=models.LifecyclePatch,
         responses={200: _RULES_RESPONSE},
-        raises=(NotFound, NotADirectory, UpgradeUnfinished),
+        raises=(NotFound, NotADirectory),
     )
     async def pause(self, request: Request, write: WriteOptions, body: models.LifecyclePatch) -> Response:
         command = PauseLifecycle(normalize(request.path), body.paused)
@@ -84,7 +83,7 @@ class LifecycleRoutes(RouteGroup):
         "POST /v1/lifecycle/{path}",
         "Count what lifecycle rules would delete now, without setting them.",
         body=models.LifecyclePreviewRequest,
-        raises=(NotFound, NotADirectory, UpgradeUnfinished),
+        raises=(NotFound, NotADirectory),
         responses={200: ResponseSpec("The counts for one page of the directory's files.", models.LifecyclePreview)},
     )
     async def preview(self, request: Request, write: WriteOptions, body: models.LifecyclePreviewRequest) -> Response:
@@ -103,7 +102,6 @@ class LifecycleRoutes(RouteGroup):
                 next=page.next,
             )
 
-        self.service.proposer.require_data_format(Since.LIFECYCLE)
         found, _ = await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), scan, needed="list")
         return json_response(found)
 

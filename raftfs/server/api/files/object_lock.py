@@ -22,7 +22,7 @@ from raftfs.server.state.version_tables.locked_versions import (
     load_object_lock_configurations,
 )
 
-_VERSION_ERRORS: Final = (errors.NotFound, errors.IsADirectory, errors.ObjectLockNotEnabled, errors.UpgradeUnfinished)
+_VERSION_ERRORS: Final = (errors.NotFound, errors.IsADirectory, errors.ObjectLockNotEnabled)
 
 
 class ObjectLockRoutes(RouteGroup):
@@ -59,7 +59,7 @@ class ObjectLockRoutes(RouteGroup):
         "not affected.",
         body=shapes.ObjectLockConfigRequest,
         responses={200: ResponseSpec("The new configuration.", shapes.ObjectLockConfig)},
-        raises=(errors.NotFound, errors.NotADirectory, errors.UpgradeUnfinished),
+        raises=(errors.NotFound, errors.NotADirectory),
     )
     async def configure(self, request: Request, write: WriteOptions, body: shapes.ObjectLockConfigRequest) -> Response:
         command = object_lock_configuration_command(request.path, body)

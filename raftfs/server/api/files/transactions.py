@@ -66,7 +66,7 @@ _WRITE_ERRORS: Final = (
 _TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.BucketNotFound, errors.UploadNotFound, errors.ObjectLockNotEnabled)
 _COMPLETES: Final = Parameter(
     "completes",
-    "The ID of an S3 multipart upload to `path`, which must exist and ends with this write. Requires data format 8.",
+    "The ID of an S3 multipart upload to `path`, which must exist and ends with this write.",
     UPLOAD_NAME_SCHEMA,
 )
 
@@ -119,11 +119,11 @@ class TransactionRoutes(RouteGroup):
         "POST /v1/copy-version",
         "Write a file with the content of another version, as S3's CopyObject does.",
         text="The target must be in an existing bucket; its other parent directories are created. Requires `put` on "
-        "the target, `get` on the source, `get-versions` to name a version, and data format 8.",
+        "the target, `get` on the source, and `get-versions` to name a version.",
         query=(ACK,),
         body=shapes.CopyVersionRequest,
         responses={200: ResponseSpec("The version was copied.", shapes.CopyVersionResult, (REVISION, REPLAYED))},
-        raises=(*_WRITE_ERRORS, errors.BucketNotFound, errors.ObjectLockNotEnabled, errors.UpgradeUnfinished),
+        raises=(*_WRITE_ERRORS, errors.BucketNotFound, errors.ObjectLockNotEnabled),
     )
     async def copy_version(self, request: Request, write: WriteOptions, body: shapes.CopyVersionRequest) -> Response:
         command = _copy_version_command(body)
@@ -143,7 +143,7 @@ class TransactionRoutes(RouteGroup):
         query=(ACK,),
         body=PublicRequest,
         responses={200: ENTRY_UPDATED},
-        raises=(errors.NotFound, errors.PreconditionFailed, errors.UpgradeUnfinished),
+        raises=(errors.NotFound, errors.PreconditionFailed),
     )
     async def set_public(self, request: Request, write: WriteOptions, body: PublicRequest) -> Response:
         return entry_response(await self.service.proposer.write(_set_public_command(body), write))

@@ -6,7 +6,6 @@ from typing import Any, Final
 from raftfs import errors, limits
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
-from raftfs.compatibility.formats import Since
 from raftfs.models.undo import ChangeList, UndoRequest, UndoResult
 from raftfs.server.api.files.watching import change_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -55,13 +54,12 @@ class UndoRoutes(RouteGroup):
             LIMIT,
         ),
         responses={200: ResponseSpec("One page of changes.", ChangeList)},
-        raises=(errors.NotFound, errors.Pruned, errors.UpgradeUnfinished),
+        raises=(errors.NotFound, errors.Pruned),
     )
     async def list_changes(self, request: Request) -> Response:
         author, since, until, limit = map(request.query.get, ("author", "since", "until", "limit"))
         if not author or since is None:
             raise errors.InvalidRequest("the query parameters 'author' and 'since' are required")
-        self.service.proposer.require_data_format(Since.AUTHORS)
 
         def read_page(reader: Reader) -> dict[str, Any]:
             selection = Selection(author, since, reader.revision() if until is None else until)
@@ -87,7 +85,6 @@ class UndoRoutes(RouteGroup):
     )
     async def undo(self, request: Request, write: WriteOptions, body: UndoRequest) -> Response:
         request.subject, reader = body.author, self.service.reader
-        self.service.proposer.require_data_format(Since.AUTHORS)
         started = reader.revision() if body.cursor is None else parse_undo_cursor(body.cursor).started
         selection = Selection(body.author, body.since, started if body.until is None else body.until)
         cursor = UndoCursor(started, selection.until) if body.cursor is None else parse_undo_cursor(body.cursor)

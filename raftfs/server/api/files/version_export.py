@@ -48,7 +48,7 @@ class VersionExportRoute(RouteGroup):
             ),
         ),
         responses={200: ResponseSpec("One page of versions.", shapes.VersionExportPage, READ_HEADERS)},
-        raises=(errors.Pruned, errors.UpgradeUnfinished),
+        raises=(errors.Pruned,),
     )
     async def export_versions(self, request: Request) -> Response:
         query = request.query

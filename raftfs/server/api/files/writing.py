@@ -10,7 +10,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftfs import errors, limits, models
-from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
@@ -60,7 +59,6 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import Service, WriteOptions, required_actions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.service.bucket_cache import BucketCache
-from raftfs.server.service.files.bucket_compatibility import from_older_gateway
 from raftfs.server.service.files.key_deletion import outcomes_of
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.proposals import raise_if_rejected
@@ -99,12 +97,10 @@ _UPLOAD_SIZE: Final = Parameter(
 _ACL: Final = Parameter(
     "acl",
     "`public-read` lets anyone read the new version without a token. `private` fails with 412 if a public share with "
-    "listing would expose it. Requires data format 6.",
+    "listing would expose it.",
     {"type": "string", "enum": ["public-read", "private"]},
 )
-_IF_ETAG: Final = Parameter(
-    "if_etag", "S3's `If-Match`: the file must exist, and have one of these S3 ETags. Requires data format 8."
-)
+_IF_ETAG: Final = Parameter("if_etag", "S3's `If-Match`: the file must exist, and have one of these S3 ETags.")
 _DELETE_AS_KEY: Final = Parameter(
     "as_key", "Delete the file as `POST /v1/delete-keys` does. This excludes `If-Match`.", AS_KEY.schema
 )
@@ -252,8 +248,7 @@ class WriteRoutes(RouteGroup):
         check_json_headers(request)
 
         async def run() -> Response:
-            requested = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
-            command = await when_cached(from_older_gateway, requested, self.service.reader)
+            command = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
             with not_found_as_412(must_exist):
                 result = await self.service.proposer.write(command, parse_write_options(request))
             return entry_response(_without_unreadable_metadata(result))

@@ -69,7 +69,7 @@ class ApiOperation(msgspec.Struct, frozen=True):
             found |= {errors.Unauthorized, errors.Forbidden, errors.TooManyRequests}
             found |= {errors.Unavailable, errors.DeadlineExceeded}
         if self.method in WRITE_METHODS:
-            found |= {errors.UnknownOutcome, errors.StorageFull}
+            found |= {errors.UnknownOutcome, errors.StorageFull, errors.UpgradeUnfinished}
         if self.body:
             found |= {errors.TooLarge, errors.IncompleteBody}
         if any(header.name == "Idempotency-Key" for header in self.headers):

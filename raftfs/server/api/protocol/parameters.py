@@ -58,7 +58,7 @@ WRITE_QUERY: Final = (ACK, FORWARD)
 PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG_SCHEMA)
 AS_KEY: Final = Parameter(
     "as_key",
-    "Treat the path as an S3 key: create missing parent directories, but never the bucket. Requires data format 8.",
+    "Treat the path as an S3 key: create missing parent directories, but never the bucket.",
     FLAG_SCHEMA,
 )
 RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG_SCHEMA)
@@ -200,7 +200,7 @@ _NAMES_CHANGED_MS: Final = Parameter(
 IN_PLACE_WRITE: Final = Parameter(
     IN_PLACE,
     "If `true`, the file is modified instead of replaced: it keeps its `file_id`, and programs that have it open on a "
-    "mount see the new content. Ignored before data format 6.",
+    "mount see the new content.",
     {"type": "string", "enum": ["true", "false"]},
 )
 VERSION_ID_HEADER: Final = Parameter(VERSION_ID, "The ID of the version or delete marker, if it has one.")

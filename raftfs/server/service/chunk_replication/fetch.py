@@ -99,7 +99,7 @@ class ChunkFetcher:
                 flags += await self._transport.request(
                     leader, "chunk.coming", digests, timeout_s=limits.CHUNK_GET_S_MAX
                 )
-            except RaftfsError:  # older releases do not support this request
+            except RaftfsError:
                 return refs
         return [ref for ref, is_in_flight in zip(refs, flags, strict=False) if not is_in_flight]
 

@@ -1,8 +1,8 @@
 """Group commit of new chunks: the chunks of a large body are written as they arrive, and fsynced in groups.
 
 Making many file names durable takes about as long as making one durable, and overlaps with the arrival of more data.
-A group collects chunks only while the previous one is being synced. Older releases wait for a full group, so with a
-placement table the leader closes groups explicitly (``chunk.end``): their other chunks may go to other members.
+A group collects chunks only while the previous one is being synced. With a placement table, the leader closes groups
+explicitly (``chunk.end``), because their other chunks may go to other members.
 
 The small chunks of concurrent writers are batched too, but only while the disk is busy, so a single writer never waits.
 """

@@ -22,9 +22,8 @@ from raftfs.server.consensus.transport.link_state import BulkTransferState
 
 _log = logging.getLogger(__name__)
 
-GROUP_S_MAX: Final = 0.5  # older releases wait this long for a group of chunks to fill
+GROUP_S_MAX: Final = 0.5  # how long a chunk may wait for its fsync group
 PEER_BYTES_TRAILING_MAX: Final = limits.UPLOAD_BYTES_IN_FLIGHT_MAX  # still to send after a majority has stored them
-CHUNK_GROUPS_PAUSE_S: Final = 30.0  # before a chunk group is sent again to a member that does not support groups
 CHUNK_PASSED_OVER_S: Final = 30.0  # a silent or full member gets no new chunks for this long, if others can take them
 
 
@@ -73,7 +72,6 @@ class Verdict(enum.Enum):
     OUTPACED = "skipped for its slow link"  # by reads, new chunks and chains
     FULL = "skipped as full"  # by new chunks
     UNCHAINED = "left out of relay chains"
-    UNGROUPED = "left out of fsync groups"  # its release lacks ``chunk.add``
 
 
 class Suspension(NamedTuple):
@@ -266,9 +264,6 @@ class PeerTable:
     def record_full(self, member: str) -> None:
         self._pass_verdict(member, Verdict.FULL, _SKIP_S, "it has no space for a chunk")
 
-    def record_group_rejected(self, member: str) -> None:
-        self._pass_verdict(member, Verdict.UNGROUPED, CHUNK_GROUPS_PAUSE_S, "its release rejects them")
-
     def record_hop_failure(self, source: str, member: str, reason: str) -> None:
         """Avoid a hop for a while, and for longer each time that it fails again."""
         now_s = self._now()
@@ -388,9 +383,6 @@ class PeerTable:
                 self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S, "it is silent")
         disconnected = {member for member in self.other_members() if not self._links.connected(member)}
         return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
-
-    def accepts_groups(self, member: str) -> bool:
-        return member not in self._members_with(Verdict.UNGROUPED)
 
     def _full_members(self) -> set[str]:
         full = self._members_with(Verdict.FULL)

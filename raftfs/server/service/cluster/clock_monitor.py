@@ -7,7 +7,6 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
-from raftfs.compatibility.formats import Since
 from raftfs.server.data_directory import made_ms
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.cluster.successors import Handicap, Succession
@@ -105,9 +104,8 @@ class ClockMonitor:
                 ahead,
             )
             self._required_steady_s = await self._stable_period_before_rewind_s(time_ms, ahead_ms)
-        can_set_clock = self._reader.applied_position().format >= Since.SET_CLOCK and time_ms >= CLOCK_MS_MIN
         if (
-            can_set_clock
+            time_ms >= CLOCK_MS_MIN
             and self._state_ahead_rounds >= CLOCK_LOOKS
             and self._consensus.clocks.since_last_clock_step_s >= self._required_steady_s
         ):

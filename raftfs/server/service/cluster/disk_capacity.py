@@ -301,7 +301,7 @@ class FullDiskPolicy:
 
         self._full_peers = matching_peers(self._full_peers, lambda status: status.full or status.for_disk("chunk").full)
         self._full_log_peers = matching_peers(self._full_log_peers, lambda status: status.full)
-        self._low_reserve_peers = matching_peers(self._low_reserve_peers, _is_reserve_low)
+        self._low_reserve_peers = matching_peers(self._low_reserve_peers, lambda status: status.reserve_low)
         self._critical_reserve_peers = matching_peers(
             self._critical_reserve_peers, lambda status: status.reserve_critical
         )
@@ -323,7 +323,7 @@ class FullDiskPolicy:
         free_bytes = status.free_bytes - _COPIES_PER_MEMBER * self._consensus.retention.log_bytes_after(
             status.applied_index
         )
-        if free_bytes < min(status.free_bytes, _reserve_bytes(status) // 2):
+        if free_bytes < min(status.free_bytes, status.reserve_bytes // 2):
             return replace(status, free_bytes=free_bytes, full=True, reserve_low=True)
         return replace(status, free_bytes=free_bytes)
 
@@ -333,12 +333,12 @@ class FullDiskPolicy:
         voters = self._consensus.configuration.voters
         table = self._reader.placement()
         data_nodes = {name: one for name, one in statuses.items() if name != table.witness}
-        if sum(name in voters and not _is_reserve_low(one) for name, one in data_nodes.items()) > len(voters) // 2:
+        if sum(name in voters and not one.reserve_low for name, one in data_nodes.items()) > len(voters) // 2:
             statuses = data_nodes  # a witness that the quorum does not need must not slow writes down
         interval = min(one.total_bytes or math.inf for one in statuses.values()) / SPACE_POLL_DISK_PARTS
         self._poll_at_bytes = accepted_bytes + interval
         responding = [one for name, one in statuses.items() if name in voters]
-        spare = [(one.free_bytes or 0) - _reserve_bytes(one) // 2 for one in responding if not _is_reserve_low(one)]
+        spare = [(one.free_bytes or 0) - one.reserve_bytes // 2 for one in responding if not one.reserve_low]
         if len(spare) < len(responding) and len(spare) <= len(voters) // 2:
             self._pause_at_bytes = -math.inf  # unless a silent member returns, each write takes a low reserve
         else:
@@ -352,17 +352,3 @@ class FullDiskPolicy:
         log.warning("the disk is full: transferring the leadership to %s", best)
         if not await self._consensus.leadership.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
             self._next_transfer_s = self._clock.monotonic() + SPACE_HAND_OVER_PAUSE_S
-
-
-def _is_reserve_low(status: NodeStatus) -> bool:
-    """Return True if a full disk has less than half of its reserve left."""
-    if status.reserve_low is not None:
-        return status.reserve_low
-    return status.full and (status.free_bytes or 0) < _reserve_bytes(status) // 2
-
-
-def _reserve_bytes(status: NodeStatus) -> int:
-    """Return the size of a member's reserve. Older releases do not report it, so assume the default for them."""
-    if status.reserve_bytes is not None:
-        return status.reserve_bytes
-    return min((status.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)

@@ -128,7 +128,7 @@ class DiskUsageMeter:
             response = await self._context.transport.request(peer, "usage", str(wait_s).encode(), timeout_s=timeout_s)
             return MemberUsage.model_validate_json(bytes(response))
         except RaftfsError, ValidationError:
-            return MemberUsage(id=peer, unknown="it did not report it; releases before 0.4.0 cannot")
+            return MemberUsage(id=peer, unknown="it did not report it")
 
     async def _on_usage_request(self, peer: str, payload: memoryview) -> bytes:
         report = await self._report(float(bytes(payload)))

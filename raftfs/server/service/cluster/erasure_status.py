@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftfs.compatibility.formats import Since
+from raftfs.compatibility.version_numbers import SERVED_FORMAT_MIN
 from raftfs.server.state import AppliedLogPosition
 from raftfs.server.state.erasure.batches import ErasureLogIndexes
 
@@ -37,9 +37,9 @@ class ErasureStatus:
         self._reports: dict[str, ErasureReport | None] = {}
 
     def local_report(self, applied: AppliedLogPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
-        """Return this member's report, or None if the data format predates erasure. The caller must read the erasure
+        """Return this member's report, or None until it serves requests and wipes. The caller must read the erasure
         ``indexes`` from the state after it has read the applied log index ``applied``."""
-        if applied.format < Since.ERASURE:
+        if applied.format < SERVED_FORMAT_MIN:
             return None
         erased_index = self.erased_index if any(indexes) else applied.index
         problem = self.wipe_problem or self.batch_problem

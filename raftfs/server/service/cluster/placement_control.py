@@ -8,7 +8,6 @@ from typing import Final
 import msgspec
 
 from raftfs import limits, models
-from raftfs.compatibility.formats import Since
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
@@ -85,14 +84,7 @@ class PlacementController:
 
     async def plan(self, request: PlacementChange, table: Placement, sizes: Mapping[str, int | None]) -> Placement:
         """Return the placement table that satisfies a request. Raise InvalidRequest for unknown members, Unavailable if
-        a member's disk size is unknown, Conflict if the disks cannot hold all replicas, and UpgradeUnfinished."""
-        if request.witness:
-            self._proposer.require_data_format(Since.WITNESS)
-        if self._reader.applied_position().format < Since.PLACEMENT:
-            raise Conflict(
-                "cannot change the placement of replicas: "
-                "at least one member is not yet running a release that supports placement; see `raftfs cluster status`"
-            )
+        a member's disk size is unknown, and Conflict if the disks cannot hold all replicas."""
         copies = request.copies if request.copies is not None else table.replicas or limits.COPIES_DEFAULT
         draining_ids = _draining_members(request, table, sizes.keys())
         witness = _witness(request, table, sizes.keys(), draining_ids)

@@ -70,7 +70,7 @@ class SlowLeaderMonitor:
         context.transport.set_handler("leader.chosen", self._on_chosen)
 
     async def announce_choice(self, leader: str) -> None:
-        """Tell ``leader`` that an operator has chosen it. Release 0.6 and older ones reject the request."""
+        """Tell ``leader`` that an operator has chosen it."""
         if leader == self._cluster.node_id:
             await self._accept_disk()
             return

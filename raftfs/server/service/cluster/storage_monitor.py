@@ -12,7 +12,7 @@ from typing import Final
 from raftfs import limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.disk.write_tracking import TrackedStorage
-from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
+from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.cluster.successors import Handicap, Succession
 from raftfs.server.service.cluster.write_health import WriteHealth
@@ -86,8 +86,6 @@ class StorageMonitor:
     async def _passes_probe(self, peer: str) -> bool:
         try:
             await self._transport.request(peer, "storage.probe", b"", timeout_s=STORAGE_PROBE_S_MAX)
-        except InvalidRequest:
-            return True  # an older release cannot tell
         except RaftfsError:
             return False
         return True

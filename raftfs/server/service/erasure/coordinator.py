@@ -14,7 +14,6 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
-from raftfs.compatibility.formats import Since
 from raftfs.errors import NotFound, Pruned, RaftfsError, Unavailable, UploadNotFound
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
@@ -121,8 +120,7 @@ class ErasureCoordinator:
                 await self._propose_throttled(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
 
     async def _remove_unreachable_bytes(self, batch: Sequence[QueuedVersion]) -> None:
-        takes_ids = self._reader.applied_position().format >= Since.BOUNDED_STEPS
-        queued = {one.content: one.id for one in batch if takes_ids}
+        queued = {one.content: one.id for one in batch}
         for _ in range(_COMPACTION_PASSES_MAX):
             patched, ends = await self._housekeeping.call(partial(_find_unreachable_bytes, batch))
             for content, size in ends.items():

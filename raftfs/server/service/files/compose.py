@@ -12,7 +12,6 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
-from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     Conflict,
     InvalidRequest,
@@ -68,7 +67,7 @@ CompleteCommand: TypeAlias = CommitFile | PatchFile
 
 
 def _compose_fingerprint(command: CommitFile, parts: Sequence[ComposePart]) -> bytes:
-    """Return the same fingerprint as the releases of format 5, which omit no field up to ``lock``."""
+    """Fingerprints are stored, so every release must compute the same one. This one omits no field up to ``lock``."""
     fields = omit_unused_fields(without_in_place(command))
     if command.lock is None and not (command.public or command.private):
         assert isinstance(fields, tuple)
@@ -339,7 +338,7 @@ class FileComposer:
 
     def _is_patchable(self, source: FileVersion, patched: PatchedContent | None) -> bool:
         if patched is None:
-            return self._reader.applied_position().format >= Since.PATCHES
+            return True
         return patched.accepts_more_patches(source.stat.size) and patch_series_fill_ratio(patched) < 2
 
     async def _compact_patched_sources(self, ranges: Sequence[SourceRange], timeout_s: float) -> None:

@@ -139,7 +139,7 @@ class FileLockService:
         if leader is None or self._consensus.is_leader:
             return self._record_and_list_recalls(token, number)
         request = msgspec.msgpack.encode((token, number))
-        with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
+        with suppress(*UNDECODABLE):
             return _RESPONSE_DECODER.decode(
                 await self._transport.request(leader, _RECALLS_RPC, request, timeout_s=RECALL_S)
             )

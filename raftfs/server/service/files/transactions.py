@@ -13,7 +13,6 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.directory_settings import require_no_settings_removed
 from raftfs.server.service.files.append_compaction import AppendCompactor
-from raftfs.server.service.files.bucket_compatibility import transaction_for_active_format
 from raftfs.server.service.files.compose import CompleteCommand, ComposePart, FileComposer
 from raftfs.server.service.files.uploading.chunk_writer import ChunkSender
 from raftfs.server.service.files.uploading.resumed_uploads import ResumedUploadVerifier
@@ -62,7 +61,6 @@ class TransactionRunner:
             if composed:
                 request = (*request, sorted(composed.items()))
             request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic"))
-        command = transaction_for_active_format(command, self._reader)
         if uploads:
             await self._proposer.read_barrier_as_leader(write)
             await self._verifier.verify(uploads.values(), write)

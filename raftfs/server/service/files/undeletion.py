@@ -11,14 +11,12 @@ from raftfs import errors, limits
 from raftfs.common import buckets
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import Operation, Result, SetMetadata, Transaction, Undelete
 from raftfs.server.state.queries.gradual_deletion import DeletedName, GradualDeletion, find_gradual_deletion
 from raftfs.server.state.reads.entries import stat_path
-from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
@@ -78,7 +76,7 @@ def _plan(db: sqlite3.Connection, requested: Undelete) -> Undelete | Transaction
 
 def _revert_each_step(db: sqlite3.Connection, requested: Undelete, deletion: GradualDeletion) -> Transaction | None:
     """Return a transaction that takes the entries themselves out of the trash, or None if they must be copied."""
-    if active_format(db) < Since.REVERT or len(deletion.names) + len(deletion.keys) > limits.TRANSACTION_OPERATIONS_MAX:
+    if len(deletion.names) + len(deletion.keys) > limits.TRANSACTION_OPERATIONS_MAX:
         return None
     is_path_reused = namespace.find(db, requested.path) is not None
 

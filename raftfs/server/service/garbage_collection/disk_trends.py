@@ -38,7 +38,7 @@ class DiskTrends:
         for member, status in statuses.items():
             if status.free_bytes is None or status.total_bytes is None:
                 continue
-            reserve_bytes = status.reserve_bytes or 0
+            reserve_bytes = status.reserve_bytes
             # Its inodes or a quota can run out before its bytes.
             usable_bytes = 0 if status.full else max(0, status.free_bytes - reserve_bytes)
             samples = self._space[member]

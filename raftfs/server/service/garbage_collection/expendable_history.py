@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
-from raftfs.compatibility.formats import Since
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.context import ServiceContext
@@ -131,7 +130,7 @@ class ExpendableHistoryPruner:
 
     async def run_round(self) -> None:
         context = self._context
-        if not context.consensus.is_leader or context.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
+        if not context.consensus.is_leader:
             self._at_risk = {}
             return
         started_s = context.clock.monotonic()
@@ -271,7 +270,7 @@ class ExpendableHistoryPruner:
         versions = await self._thread.call(lambda reader: reader.run_query(select_prunable, batch))
         if versions:
             grace_ms = None
-            if is_urgent and self._context.reader.applied_position().format >= Since.READ_WINDOW:
+            if is_urgent:
                 grace_ms = int(1000 * min(self._chunk_grace_s, limits.HISTORY_READ_S))
             command = PruneExpendable(versions, grace_ms)
             if not await self._retention.prepare_deletion(command, holds, is_still_needed):

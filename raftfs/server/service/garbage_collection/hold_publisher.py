@@ -7,7 +7,6 @@ the node that has its hold, so while there are any, the leader records each chan
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Final, TypeAlias
 
 import msgspec
@@ -16,19 +15,18 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.net.decoding import UNDECODABLE
-from raftfs.compatibility.formats import Since
-from raftfs.errors import InvalidRequest, Pruned, RaftfsError
+from raftfs.errors import RaftfsError
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.hold_tracker import HoldTracker, NodeProcess, Sighting
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.state.commands import ReadHold, SetReadHolds, SnapshotCreate, SnapshotDelete
+from raftfs.server.state.commands import ReadHold, SetReadHolds
 from raftfs.server.state.history.holding import find_entry_of_hold, is_readable_without_holds
-from raftfs.server.state.version_tables.read_holds import load_read_holds, snapshot_name_of
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 _Statuses: TypeAlias = Mapping[str, NodeStatus | None]
 
-_REQUEST: Final = "holds"  # only from format 9 on, when all members support it
+_REQUEST: Final = "holds"
 _REQUEST_S_MAX: Final = 5.0
 _REFRESH_S: Final = 1.0  # how often a long run of deletions queries the members
 _BATCH_NAMES: Final = limits.PRUNE_ROWS_MAX  # a command ends with the path that reaches this number of names
@@ -39,12 +37,11 @@ class _Report(msgspec.Struct, frozen=True, array_like=True):
 
     files: Sequence[ReadHold] = ()
     directories: Sequence[ReadHold] = ()
-    tokens: Sequence[str] = ()  # of each file, then of each directory; none from release 0.6.0
+    tokens: Sequence[str] = ()  # of each file, then of each directory
 
     def sightings(self, process: NodeProcess) -> Iterator[Sighting]:
-        tokens = iter(self.tokens)
-        for hold in (*self.files, *self.directories):
-            yield Sighting(hold, next(tokens, None), process)
+        for hold, token in zip((*self.files, *self.directories), self.tokens, strict=True):
+            yield Sighting(hold, token, process)
 
 
 class HoldPublisher:
@@ -77,22 +74,17 @@ class HoldPublisher:
     async def _publish(self, *, adds: bool) -> None:
         recorded = self._context.reader.run_query(load_read_holds)
         self._has_recorded_holds = bool(recorded)
-        active_format = self._context.reader.applied_position().format
-        if not (recorded or adds) or active_format < Since.READ_HOLDS:
+        if not (recorded or adds):
             return
-        has_paths = active_format >= Since.HOLDS_OF_PATHS
         queried_s = self._context.clock.monotonic()
         self._tracker.start_round(self._context.consensus.term, recorded, queried_s)
         statuses = await self._cluster.query_statuses()
-        queries = [self._query(member, status, has_paths=has_paths) for member, status in statuses.items()]
+        queries = [self._query(member, status) for member, status in statuses.items()]
         reports = dict(zip(statuses, await asyncio.gather(*queries), strict=True))
         needed = await self._find_needed(statuses, reports, queried_s)
         added = needed - recorded if adds else set()
         self._has_recorded_holds = bool(recorded or added)
-        if has_paths:
-            await self._record(added, recorded - needed)
-        else:
-            await self._record_as_snapshots(added, recorded - needed)
+        await self._record(added, recorded - needed)
         self._published = _count_changes({member: statuses[member] for member in reports if reports[member]})
 
     async def _find_needed(
@@ -121,11 +113,11 @@ class HoldPublisher:
         reader = self._context.reader
         return hold.revision <= reader.newest_revision() and reader.run_query(is_readable_without_holds, hold)
 
-    async def _query(self, member: str, status: NodeStatus | None, *, has_paths: bool) -> _Report | None:
+    async def _query(self, member: str, status: NodeStatus | None) -> _Report | None:
         if status is None:
             return None
-        if not (has_paths and status.held_revisions):
-            return _Report(directories=[ReadHold(paths.ROOT, one) for one in status.held_revisions])
+        if not status.held_revisions:
+            return _Report()
         if member == self._cluster.node_id:
             return self._own_report()
         try:
@@ -158,14 +150,6 @@ class HoldPublisher:
         """A hold that came too late is reported until it expires, and must not cost a log entry each time."""
         reader = self._context.reader
         return hold.revision <= reader.newest_revision() and reader.run_query(find_entry_of_hold, hold) is not None
-
-    async def _record_as_snapshots(self, added: set[ReadHold], released: set[ReadHold]) -> None:
-        """Before format 9, a hold keeps the whole tree."""
-        for hold in sorted(added):
-            with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
-                await self._proposer.propose(SnapshotCreate(snapshot_name_of(hold), hold.revision, None))
-        for hold in sorted(released):
-            await self._proposer.propose(SnapshotDelete(snapshot_name_of(hold)))
 
     def _is_cluster_full(self, statuses: _Statuses) -> bool:
         """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""

@@ -25,22 +25,22 @@ class NodeProcess(NamedTuple):
 
 
 class Sighting(NamedTuple):
-    """A hold that a member reports. ``token``: None if that member is too old to name it."""
+    """A hold that a member reports."""
 
     hold: ReadHold
-    token: str | None
+    token: str
     process: NodeProcess
 
 
 @dataclass(slots=True)
 class _Tracked:
-    owners: set[str | None] = field(default_factory=set)
+    owners: set[str] = field(default_factory=set)
     processes: Set[NodeProcess] = frozenset()  # that reported an owner in the last round
     grace_until_s: float = -math.inf
     is_inherited: bool = False  # its owners may not have been seen yet
 
     def belongs_to(self, token: str) -> bool:
-        return self.is_inherited or token in self.owners or None in self.owners
+        return self.is_inherited or token in self.owners
 
 
 class HoldTracker:
@@ -63,8 +63,6 @@ class HoldTracker:
     def is_owner(self, sighting: Sighting) -> bool:
         """Return True if the token already holds that path at that revision, or a directory above it."""
         hold, token, _ = sighting
-        if token is None:
-            return True
         if self._owns(token, hold):
             return True
         return any(self._owns(token, ReadHold(path, hold.revision)) for path in paths.ancestors(hold.path))

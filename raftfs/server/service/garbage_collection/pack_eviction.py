@@ -108,5 +108,5 @@ class PackEvictor:
             return _decode_state_size(
                 await self._transport.request(peer, "snapshot.size", b"", timeout_s=self._timeout_s)
             )
-        except (RaftfsError, *UNDECODABLE):  # an older release responds with InvalidRequest
+        except (RaftfsError, *UNDECODABLE):
             return None

@@ -13,7 +13,7 @@ from typing import Final, Literal, NamedTuple
 
 from raftfs import limits
 from raftfs.common.wording import plural
-from raftfs.errors import InvalidRequest, RaftfsError
+from raftfs.errors import RaftfsError
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
@@ -201,15 +201,10 @@ class LastReplicaCheck:
         for name in sorted(departure.reachable):
             if not digests:
                 break
-            try:
-                if name == self._me:
-                    flags = await self._backfill.lost_flags(digests)
-                else:
-                    flags = await self._send_digest_request(name, "chunk.lost", digests)
-            except InvalidRequest:  # an older release, which is complete only if all that it lacks is lost
-                flags = bytes(
-                    departure.others_are_complete and departure.table.owns_slot(name, digest[0]) for digest in digests
-                )
+            if name == self._me:
+                flags = await self._backfill.lost_flags(digests)
+            else:
+                flags = await self._send_digest_request(name, "chunk.lost", digests)
             lost = set(_select_flagged(digests, flags))
             digests = [digest for digest in digests if digest not in lost]
         return digests
@@ -220,7 +215,7 @@ class LastReplicaCheck:
     async def _request_full_scan(self, member: str) -> None:
         if member == self._me:
             return self._backfill.request_full_scan()
-        with suppress(RaftfsError):  # an older release finds the chunks with its next scrub or restart
+        with suppress(RaftfsError):  # then it finds the chunks with its next scrub or restart
             await self._send_digest_request(member, "chunk.search", ())
 
 

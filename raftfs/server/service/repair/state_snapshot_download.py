@@ -24,7 +24,6 @@ from raftfs.errors import CorruptData
 from raftfs.server.service.repair.state_snapshot_installation import (
     DOWNLOAD_FILE,
     SLACK_FILE,
-    hash_file,
     mark_state_snapshot_ready,
     read_state_snapshot_position,
 )
@@ -105,7 +104,7 @@ class StateSnapshotDownload:
         """Verify and store the next piece. Raises CorruptData, in which case nothing has changed."""
         offset = self.received_bytes
         is_complete = len(piece) == min(limits.SNAPSHOT_PIECE_BYTES, self.info.size - offset)
-        if not is_complete or (self.info.piece_digests and hash_piece(piece) != self.info.digest_of_piece(offset)):
+        if not is_complete or hash_piece(piece) != self.info.digest_of_piece(offset):
             raise CorruptData(f"the piece at offset {offset} of the state snapshot does not match its digest")
         with self._path.open("r+b") as file:
 
@@ -121,8 +120,6 @@ class StateSnapshotDownload:
     def mark_ready(self, *, renews: bool) -> None:
         """Make the complete snapshot durable, and have the next start install it. Raises CorruptData, or DataTooNew."""
         info = self.info
-        if not info.piece_digests and hash_file(self._path) != info.digest:  # release 0.2.0 sends only this digest
-            raise CorruptData(f"the state snapshot in {self._path} does not match what was sent")
         applied = read_state_snapshot_position(self._path)
         if (applied.index, applied.term) != (info.index, info.term):
             raise CorruptData(

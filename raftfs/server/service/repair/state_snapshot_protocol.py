@@ -3,8 +3,6 @@
 - ``snapshot.open`` returns the ``StateSnapshotInfo`` of a snapshot that the sender has not been offered before.
 - ``snapshot.read`` returns one piece.
 - ``snapshot.retain`` asks a member to keep its log after a snapshot's index; see ``log_retention``.
-
-Release 0.2.0 ignores the fields that have defaults here, does not send them, and rejects ``snapshot.retain``.
 """
 
 from typing import Annotated, Final

@@ -208,7 +208,6 @@ class StateSnapshotFetcher:
         self._awaited_source = leader
         try:
             while True:
-                # Older releases respond only once the snapshot exists.
                 response = await self._transport.request(
                     leader, "snapshot.open", ACCEPTS_NOT_READY, timeout_s=SNAPSHOT_COPY_S_MAX
                 )
@@ -279,7 +278,7 @@ class StateSnapshotFetcher:
 
     async def _request_log_retention(self, member: str, index: int) -> bool:
         """Return False if the member reports that it has already deleted entries after ``index``."""
-        with suppress(RaftfsError, *UNDECODABLE):  # it is down, or runs release 0.2.0
+        with suppress(RaftfsError, *UNDECODABLE):  # it is down
             payload = msgspec.msgpack.encode(index)
             response = await self._transport.request(member, "snapshot.retain", payload, timeout_s=limits.STATUS_S_MAX)
             return msgspec.msgpack.decode(response, type=bool)

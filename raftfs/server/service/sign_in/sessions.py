@@ -11,7 +11,6 @@ from raftfs import limits
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.http.request import ClientInfo
 from raftfs.common.redaction import redact
-from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     Forbidden,
     InvalidJwt,
@@ -95,7 +94,6 @@ class SignInService:
     ) -> None:
         timeout_s = self._proposer.timeout_s(write.timeout_s)
         code = request.authorization or redact(request.device_code)
-        self._proposer.require_data_format(Since.SIGN_IN)
         if code is None:
             provider, claims = await self._verify_workload(request.provider, request.jwt or "", timeout_s, attempt)
             await self._proposer.read_barrier_as_leader(write)
@@ -175,8 +173,6 @@ class SignInService:
             is_workload,
             undecided=[one.number for one in match.undecided] if has_keys else [],
         )
-        if command.undecided and self._reader.applied_position().format < Since.UNKNOWN_CLAIMS:
-            raise _rejection(person, claims, match, userinfo_error)  # this format would revoke the keys
         if not match.matched:
             if has_keys:
                 with suppress(Forbidden):  # the command only revokes personal keys

@@ -55,10 +55,8 @@ def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
     return ReplicatedObjects() if row is None else msgspec.msgpack.decode(row[0], type=ReplicatedObjects)
 
 
-def load_replication_progress(db: sqlite3.Connection, version: int) -> bytes | None:
-    """Return the stored JSON text; None if the data format ``version`` cannot store it."""
-    if version < Since.KEPT_VERSIONS:
-        return None
+def load_replication_progress(db: sqlite3.Connection) -> bytes:
+    """Return the stored JSON text."""
     row = db.execute("SELECT data FROM replication_progress").fetchone()
     return b"{}" if row is None else bytes(row[0])
 

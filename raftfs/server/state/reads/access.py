@@ -34,7 +34,7 @@ def read_tokens(db: ReadConnection) -> list[Token]:
 
 def read_service_accounts(db: ReadConnection, parent: str | None) -> list[Token]:
     """Return the service accounts, even expired ones, of the token with this name (None: of all), by name."""
-    return list_service_accounts(db, parent) if db.data_format() >= Since.USERS else []
+    return list_service_accounts(db, parent)
 
 
 def read_personal_tokens(db: ReadConnection, person: Person | None, now_ms: int, *, is_session: bool) -> list[Token]:

@@ -5,8 +5,7 @@ from collections.abc import Container, Iterator, Sequence
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
-from raftfs.errors import NotFound, Pruned, UpgradeUnfinished
+from raftfs.errors import NotFound, Pruned
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.queries.export import ExportedEntry, ExportPage, SubtreeExport
 from raftfs.server.state.queries.listing import (
@@ -74,13 +73,8 @@ def export_selected(
 def export_histories(
     db: ReadConnection, request: VersionExportRequest, revision: StoreRevision | None = None, lost: Container[int] = ()
 ) -> VersionExportPage:
-    """Return a page of histories; see ``VersionExport``. Raises UpgradeUnfinished before data format 6."""
+    """Return a page of histories; see ``VersionExport``."""
     check_page_limit(request.limit)
-    if db.data_format() < Since.IMPORTED_VERSIONS:
-        raise UpgradeUnfinished(
-            f"exporting versions requires data format {Since.IMPORTED_VERSIONS}, which the cluster switches to "
-            "once every member runs a release that supports it"
-        )
     at = db.resolve_revision(revision)
     newest = db.newest_revision()
     stored = read_standby_marker(db) if is_standby_read_only(db) else None

@@ -2,8 +2,7 @@
 
 from msgspec.structs import replace
 
-from raftfs.compatibility.formats import Since
-from raftfs.errors import InvalidRequest, UpgradeUnfinished
+from raftfs.errors import InvalidRequest
 from raftfs.server.state.queries.deleted_entries import list_deleted_entries, list_recent_deletions
 from raftfs.server.state.queries.events import Event, read_events
 from raftfs.server.state.queries.former_buckets import FormerBucketEntries
@@ -72,12 +71,7 @@ def read_deleted_entries(db: ReadConnection, path: str, *, limit: int, after: st
 
 
 def read_recent_deletions(db: ReadConnection, path: str, *, limit: int, before: int | None = None) -> HistoryPage:
-    """List the deletions in a subtree, newest first. Raises NotFound, NotADirectory, UpgradeUnfinished."""
-    if db.data_format() < Since.REMOVALS:
-        raise UpgradeUnfinished(
-            f"this request requires data format {Since.REMOVALS}, which the cluster switches to once every "
-            "member runs a release that supports it; until then, request one directory at a time"
-        )
+    """List the deletions in a subtree, newest first. Raises NotFound, NotADirectory."""
     require_directory(db, path, None)
     return list_recent_deletions(db, path, before, limit, db.newest_revision())
 

@@ -1,6 +1,5 @@
 """File locks and delegations."""
 
-from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import (
     Delegation,
     FileLock,
@@ -15,19 +14,14 @@ from raftfs.server.state.reads.connection import ReadConnection
 def read_file_locks(db: ReadConnection, path: str, now_ms: int, inode: int | None = None) -> list[FileLock]:
     """Return a file's locks whose leases are held at ``now_ms``, sorted by offset. ``inode`` is as in
     SetFileLock."""
-    if (version := db.data_format()) < Since.LOCKS:
-        return []
-    return list_file_locks(db, conflicting_file_lock_keys(db, version, path, inode), now_ms)
+    return list_file_locks(db, conflicting_file_lock_keys(db, db.data_format(), path, inode), now_ms)
 
 
 def read_delegation(db: ReadConnection, path: str, now_ms: int, inode: int | None = None) -> Delegation | None:
     """Return the delegation that is in effect for a file at ``now_ms``, if any."""
-    if (version := db.data_format()) < Since.DELEGATIONS:
-        return None
-    return find_delegation(db, conflicting_file_lock_keys(db, version, path, inode), now_ms)
+    return find_delegation(db, conflicting_file_lock_keys(db, db.data_format(), path, inode), now_ms)
 
 
 def read_delegations(db: ReadConnection, lease: Claim, now_ms: int) -> list[Delegation]:
     """Return the delegations that a lease has at ``now_ms``, sorted by path."""
-    is_known = db.data_format() >= Since.DELEGATIONS
-    return list_delegations(db, lease.name, lease.token, now_ms) if is_known else []
+    return list_delegations(db, lease.name, lease.token, now_ms)

@@ -28,7 +28,7 @@ async def test_writes_of_every_size_keep_the_identity(tmp_path: Path) -> None:
         assert (await fs.stat("/")).file_id is None
 
 
-async def test_retry_is_recognized_although_an_older_leader_ignored_the_header(api: ApiDriver) -> None:
+async def test_header_is_no_part_of_the_fingerprint(api: ApiDriver) -> None:
     first = await api.send("PUT", "/v1/files/f", b"data", Idempotency_Key="k")
     retry = await api.send("PUT", "/v1/files/f", b"data", Idempotency_Key="k", Raftfs_In_Place="true")
     assert (retry.json, retry.headers["Idempotent-Replayed"]) == (first.json, "true")

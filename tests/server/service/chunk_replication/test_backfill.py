@@ -131,14 +131,14 @@ async def test_small_chunks_are_fetched_in_batches(cluster: FakeCluster) -> None
     assert cluster.services["n3"].replicas.counters.fetched_bytes == len(digests) * CHUNK_LENGTH
 
 
-@pytest.mark.parametrize("fault", ["older release", "corrupt replica", "wrong bytes"])
+@pytest.mark.parametrize("fault", ["rejects the request", "corrupt replica", "wrong bytes"])
 async def test_chunks_are_fetched_singly_if_a_batch_fails(cluster: FakeCluster, fault: str) -> None:
     async def send_wrong_bytes(peer: str, payload: memoryview) -> bytes:
         return msgspec.msgpack.encode([bytes(CHUNK_LENGTH)] * 3)
 
     digests = sorted(await add_chunks(cluster, "n1 n2", 3))
     source = cluster.services["n3"].replicas.fetcher.peers_by_ascending_preference(digests[0])[-1]
-    if fault == "older release":
+    if fault == "rejects the request":
         del cluster.network.handlers[source, "chunk.gets"]
     elif fault == "corrupt replica":
         cluster.chunk_file(source, digests[1]).write_bytes(b"??")

@@ -3,12 +3,9 @@
 import asyncio
 import os
 
-import msgspec
-
 from raftfs import limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.cluster.status import NodeStatus
 from tests.support.three_services import FakeCluster
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 1)
@@ -173,10 +170,3 @@ async def test_steady_uploads_do_not_hide_a_chunk_that_cannot_be_fetched(three: 
         await three.services["n3"].backfill.run_round()
         await _upload(three)
         assert await _missing_and_under_replicated(three) == (2, 1)
-
-
-def test_all_missing_chunks_of_an_older_release_count_as_under_replicated() -> None:
-    status = NodeStatus(1, 1, 1, 2, 1, 8, missing_bytes=200, unchecked_chunks=2, unchecked_bytes=200)
-    older = msgspec.to_builtins(status)[: NodeStatus.__struct_fields__.index("unchecked_chunks")]
-    assert status.under_replicated_bytes == 0
-    assert msgspec.convert(older, NodeStatus).under_replicated_bytes == 200

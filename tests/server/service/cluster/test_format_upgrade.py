@@ -16,6 +16,7 @@ from raftfs.errors import DataTooNew, Unavailable, UpgradeUnfinished
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.format_upgrade import FormatUpgrader, choose_next_format
 from raftfs.server.service.cluster.status import NodeStatus
+from raftfs.server.service.repair.state_snapshot_protocol import hash_piece
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import MakeDirectory
 from raftfs.server.state.reads.position import read_cluster_identity, read_timeline_id_at
@@ -189,7 +190,7 @@ async def test_state_snapshot_of_a_newer_format_stops_the_node_instead_of_retryi
     data = newer.read_bytes()
 
     async def on_open(_peer: str, _payload: bytes) -> bytes:
-        return msgspec.msgpack.encode([1, 1000, 1, len(data), blake3(data).digest()])
+        return msgspec.msgpack.encode([1, 1000, 1, len(data), blake3(data).digest(), hash_piece(data)])
 
     async def on_read(_peer: str, _payload: bytes) -> bytes:
         return data

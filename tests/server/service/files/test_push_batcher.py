@@ -85,13 +85,6 @@ async def test_cancelling_the_write_that_pushes_a_batch_fails_no_other(three: Fa
     assert three.machines["n1"].revision == COUNT - 1
 
 
-async def test_a_peer_of_an_older_release_gets_the_chunks_one_by_one(three: FakeCluster) -> None:
-    for peer in ("n2", "n3"):
-        del three.network.handlers[peer, "chunk.puts"]
-    await asyncio.gather(*start_puts(three))
-    assert three.network.requests["n2", "chunk.put"] == COUNT
-
-
 async def test_full_disks_reject_each_write_of_a_batch(three: FakeCluster) -> None:
     for peer in ("n2", "n3"):
         three.volumes[peer].free_bytes = 0

@@ -14,8 +14,7 @@ from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.upload_patching import UploadRange
 from raftfs.server.state.chunks.uploads import summarize_uploads
-from raftfs.server.state.commands import Grant, SetQuota, Transaction, UploadPlan
-from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.commands import Grant, SetQuota, UploadPlan
 from tests.support.three_services import FakeCluster, pieces
 
 QUOTA = limits.CHUNK_BYTES + 2
@@ -138,13 +137,6 @@ async def test_a_rejection_can_be_retried_while_other_uploads_run(three: FakeClu
             await stage(three, "second", write=WriteOptions(timeout_s=0.5))
     assert waits_at("upload_quota").total_s() > waited_s
     await stage(three, "second")
-
-
-async def test_an_older_replicator_is_exempt_on_a_standby(three: FakeCluster) -> None:
-    await use_up(three)
-    marker = StandbyMarker("http://source", ["/q"])
-    await three.leader.proposer.propose(Transaction([], [], StandbyMarkerChange(0, marker)))
-    await stage(three, "replicated")
 
 
 async def test_a_failed_request_frees_its_claim(three: FakeCluster) -> None:

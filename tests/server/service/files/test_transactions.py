@@ -6,7 +6,6 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.common.net.tokens import part_name
-from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state.chunks.uploads import find_upload
@@ -75,14 +74,6 @@ async def test_small_contents_are_staged_in_one_retryable_batch(three: FakeClust
     uploads = {n: part_name(NAME, n) for n in range(len(contents))}
     await three.leader.transactions.run(Transaction([], operations), uploads, WriteOptions())
     assert [await three.read("n3", f"/{n}") for n in range(len(contents))] == contents
-
-
-async def test_members_of_an_older_release_receive_batched_chunks_one_by_one(three: FakeCluster) -> None:
-    contents = [os.urandom(5000) for _ in range(40)]
-    for peer in ("n2", "n3"):
-        del three.network.handlers[peer, "chunk.puts"]
-    await three.leader.uploads.stage_many(NAME, "/later", contents, WriteOptions(ack="all"))
-    assert three.digests("n2") == three.digests("n3") == set(map(hash_chunk, contents))
 
 
 async def test_uploads_staged_together_are_aborted_together(three: FakeCluster) -> None:

@@ -55,7 +55,3 @@ def test_new_leader_accepts_an_owner_that_it_first_sees_after_the_grace_period()
 
 def test_earlier_term_proves_nothing() -> None:
     assert is_needed(track(Sighting(HOLD, "app", STABLE)), 100, term=3)
-
-
-def test_reader_moves_from_an_older_member_that_could_not_name_it() -> None:
-    assert is_needed(track(Sighting(HOLD, None, STABLE)), 100, Sighting(HOLD, "app", STABLE))

@@ -284,18 +284,13 @@ async def test_replacement_verifies_members_that_report_complete(tmp_path: Path)
         assert "/10 and 2 more. If only n3" in reason
 
 
-@pytest.mark.parametrize("is_older_release", [False, True])
-async def test_chunk_that_only_another_slots_owners_know_as_lost_does_not_block(
-    tmp_path: Path, is_older_release: bool
-) -> None:
+async def test_chunk_that_only_another_slots_owners_know_as_lost_does_not_block(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, 4) as cluster:
         await set_placement(cluster, "n2 n3", "n1 n4", copies=2)
         digest = await store_on(cluster, ["n2", "n3"], "/f", data_in_half(0))
         for name in ("n2", "n3"):
             cluster.chunk_file(name, digest).unlink()
         await _backfill(cluster, *cluster.names)
-        if is_older_release:
-            del cluster.network.handlers["n2", "chunk.lost"]
         cluster.network.down.add("n3")
         await cluster.leader.members.replace("n3")
         assert "n3" not in cluster.log.configuration.voters

@@ -57,14 +57,14 @@ async def test_only_the_owners_keep_a_chunk_after_eviction(tmp_path: Path) -> No
 
 
 @pytest.mark.sample(2)
-@pytest.mark.parametrize("why", ["away", "older release", "damaged", "rejoining", "lags"])
+@pytest.mark.parametrize("why", ["away", "rejects the request", "damaged", "rejoining", "lags"])
 async def test_no_replica_is_evicted_while_an_owner_does_not_confirm(tmp_path: Path, why: str) -> None:
     async with fake_cluster(tmp_path, 5) as five:
         await create_surplus_replicas(five)
         match why:
             case "away":
                 five.network.down.add("n4")
-            case "older release":
+            case "rejects the request":
                 del five.network.handlers["n4", "chunk.confirm"]
             case "damaged":
                 five.chunk_file("n4", DIGEST).write_bytes(b"damaged")

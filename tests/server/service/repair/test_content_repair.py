@@ -105,7 +105,7 @@ async def test_repair_is_retried_when_the_member_with_an_intact_replica_returns(
     assert (repair.unrepaired_count, count_corrupt_on_disk(three, "n1")) == (0, 0)
 
 
-@pytest.mark.parametrize("fault", ["hangs", "older release", "behind", "other history", "wrong bytes"])
+@pytest.mark.parametrize("fault", ["hangs", "rejects the request", "behind", "other history", "wrong bytes"])
 async def test_repair_skips_a_peer_that_cannot_provide_the_content(three: FakeCluster, fault: str) -> None:
     data, network = os.urandom(3000), three.network
     if fault in ("behind", "other history"):
@@ -113,7 +113,7 @@ async def test_repair_skips_a_peer_that_cannot_provide_the_content(three: FakeCl
     await three.put("/new", data)
     if fault == "hangs":
         network.block("n2", "content.get")
-    elif fault == "older release":
+    elif fault == "rejects the request":
         del network.handlers["n2", "content.get"]
     elif fault == "other history":
         other = encode(Envelope(CommitFile("/new", 3000, data=bytes(3000)), three.clock.wall_ms()))

@@ -175,23 +175,6 @@ async def test_piece_of_another_snapshot_with_the_same_number_is_not_served(thre
         await three.network.deliver("n2", "n1", "snapshot.read", request)
 
 
-@pytest.mark.parametrize("is_corrupted", [False, pytest.param(True, marks=pytest.mark.deep)])
-async def test_snapshot_without_piece_digests_is_verified_as_a_whole(three: FakeCluster, is_corrupted: bool) -> None:
-    """The source runs release 0.2.0."""
-    link = await leave_behind(three)
-    handlers = three.network.handlers
-    open_snapshot = handlers["n1", "snapshot.open"]
-
-    async def on_open(peer: str, payload: memoryview) -> bytes:
-        return msgspec.msgpack.encode(msgspec.msgpack.decode(await open_snapshot(peer, payload))[:5])
-
-    handlers["n1", "snapshot.open"] = on_open
-    del handlers["n1", "snapshot.retain"]
-    link.faults[1] = [flip_last_bit] * is_corrupted
-    await catch_up(three)
-    assert link.pieces == [0, 1, 2] * (1 + is_corrupted)
-
-
 class Crash(BaseException):
     pass
 

@@ -12,7 +12,6 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.bucket_history import find_oldest_candidates, iter_old_versions, list_bucket_spans
 from raftfs.server.state.commands import Code
-from raftfs.server.state.formats import min_format_to_propose
 from raftfs.server.state.object_lock_records import DefaultRetention
 from raftfs.server.state.reads.history import read_kept_usage
 from raftfs.server.state.reads.housekeeping import needs_pruning
@@ -228,7 +227,6 @@ def test_bucket_that_is_moved_over_a_new_one_brings_its_s3_settings(store):
 
 def test_format_7_treats_the_key_as_ordinary_metadata(tmp_path):
     command = configure("/b", expendable_history=True)
-    assert min_format_to_propose(c.Transaction([], [command])) == 8
     with Driver(tmp_path / "state.db", partial(StateMachine, version=7)) as driver:
         must(driver, c.MakeDirectory("/a"), c.MakeDirectory("/b"), c.SetMetadata("/b", {EXPENDABLE_KEY: "any"}))
         driver.assert_rejected(command, Code.INVALID)

@@ -31,9 +31,7 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import find_upload, summarize_uploads
 from raftfs.server.state.files.quotas import load_quota
-from raftfs.server.state.files.standby import read_only_reason
 from raftfs.server.state.reads.housekeeping import has_quotas
-from raftfs.server.state.reads.standby import is_standby_read_only, read_standby_marker
 
 _ALL_ATTEMPTS_QUOTAS_MAX: Final = 4  # a file as large as the quota can be interrupted three times
 _TALLY_AGE_S_MAX: Final = 5.0  # a tally lacks the exempt uploads since its count, and those that had no quota
@@ -176,13 +174,7 @@ class QuotaAllowance:
 
     def _is_exempt(self, claim: UploadClaim) -> bool:
         """Return True for the data of a restore, an import or a replicator, whose commits no quota limits either."""
-        if not has_role("admin", paths.ROOT):
-            return False
-        if claim.write.is_exact_copy:
-            return True
-        # Replicators of 0.5.0 and older do not say so, but nobody else can write to a standby's paths.
-        stored = self._reader.run_query(read_standby_marker) if self._reader.run_query(is_standby_read_only) else None
-        return stored is not None and read_only_reason(stored.marker, claim.path) is not None
+        return claim.write.is_exact_copy and has_role("admin", paths.ROOT)
 
     async def _extend_when_others_fit(self, claim: UploadClaim, size: int, found: Sequence[_Limit]) -> None:
         """Clients do not retry QuotaExceeded, so wait briefly for the uploads that are about to end."""

@@ -5,7 +5,6 @@ from functools import partial
 
 from raftfs import errors
 from raftfs.server.service.chunk_replication.push import ChunkPusher, PushResult
-from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.uploading.chunk_writer import ChunkSender
 from raftfs.server.service.files.uploading.push_batcher import PushBatcher
 from raftfs.server.service.options import WriteOptions
@@ -16,17 +15,11 @@ from raftfs.server.state.commands import ChunkRef, CommitChunk, CommitFile, Resu
 class SingleChunkWriter:
     """Stores a chunk and proposes its ``CommitChunk``, on the leader."""
 
-    def __init__(self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, pusher: ChunkPusher) -> None:
-        self._proposer, self._sender, self._pusher, self._reader = proposer, sender, pusher, context.reader
+    def __init__(self, proposer: Proposer, sender: ChunkSender, pusher: ChunkPusher) -> None:
+        self._proposer = proposer
+        self._sender = sender
+        self._pusher = pusher
         self._batcher = PushBatcher(sender, proposer)
-        self._is_supported = False
-
-    @property
-    def is_supported(self) -> bool:
-        """True if the active data format has the command."""
-        if not self._is_supported:
-            self._is_supported = self._reader.applied_position().format >= CommitChunk.properties.since
-        return self._is_supported
 
     async def write(
         self,
