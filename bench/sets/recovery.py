@@ -146,5 +146,5 @@ def _verify_copy(cluster: LocalCluster, keys: int, versions: int) -> None:
         verify(files == keys, f"the copy has {files} of {keys} files")
         for number in random.sample(range(keys), min(keys, _CHECKED_FILES)):
             path = f"/{BUCKET}/{_key(number)}"
-            found = [client.read(path, revision=one.at) for one in reversed(client.history.list(path).versions)]
+            found = [client.read(path, at=one.at) for one in reversed(client.history.list(path).versions)]
             verify(found == [_content(number, version) for version in range(versions)], f"wrong versions of {path}")

@@ -253,9 +253,14 @@ def group_callback() -> None:
     """Accept the connection options between a command group's name and its subcommand."""
 
 
-def read_option_kwargs() -> dict[str, Any]:
-    """Return the consistency and revision options as keyword arguments for the client's read methods."""
+def file_option_kwargs() -> dict[str, Any]:
+    """Return the read options that were given, as arguments for a read of one file. Call it in ``run_with_client``."""
     return {name: value for name, value in _values.items() if name in _READ_OPTIONS}
+
+
+def read_option_kwargs() -> dict[str, Any]:
+    """Like ``file_option_kwargs``, for listings, to which any ``revision`` is a point in time."""
+    return {"revision" if name == "at" else name: value for name, value in file_option_kwargs().items()}
 
 
 def endpoints() -> list[str]:
@@ -323,10 +328,10 @@ def run_with_client[T](work: Callable[[AsyncClient], Awaitable[T]], *, show_hint
         async with AsyncClient(**client_kwargs()) as client:
             # Unlike a program, a command never blocks its renewals, so a killed `put -` need not keep its space.
             client._transport.written_file_idle_s = limits.PRIVATE_UPLOAD_IDLE_S
-            if "at" in _values or "revision" in _values:
-                _values["revision"] = await revisions.resolve_revision(
-                    client, _values.get("revision"), _values.pop("at", None), _values.get("consistency", "linearizable")
-                )
+            revision = _values.pop("revision", None)
+            at = _values.pop("at", None)
+            consistency = _values.get("consistency", "linearizable")
+            _values.update(await revisions.resolve_for_file(client, revision, at, consistency))
             return await work(client)
 
     return termination.run_cancelling_on_signal(session())

@@ -1,6 +1,6 @@
 """Resolution of ``--revision`` and ``--at``, which take a revision number, a time or a snapshot name."""
 
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -27,7 +27,7 @@ async def resolve_revision(
         return await client.history.revision_at(at)
     if revision is None:
         return None
-    number = parse_number(revision)
+    number = _parse_number(revision)
     found = await moments.find_snapshot_revision(
         client, revision, None, is_only_a_name=number is None, consistency=consistency
     )
@@ -42,6 +42,18 @@ async def resolve_revision(
     return number
 
 
+async def resolve_for_file(
+    client: AsyncClient, revision: str | None, at: str | None, consistency: Consistency = "linearizable"
+) -> dict[str, Any]:
+    """Like ``resolve_revision``, but return the argument for a read of one file: ``revision`` for a number, which may
+    be the file's own revision, and ``at`` for a point in time."""
+    found = await resolve_revision(client, revision, at, consistency)
+    if found is None:
+        return {}
+    is_number = revision is not None and _parse_number(revision) == found
+    return {"revision": found} if is_number else {"at": found}
+
+
 async def resolve_version(client: AsyncClient, path: str, revision: StoreRevision) -> FileRevision:
     """Return the revision that identifies the version which ``path`` had at ``revision``. Raises NotFound."""
     try:
@@ -50,7 +62,7 @@ async def resolve_version(client: AsyncClient, path: str, revision: StoreRevisio
         return FileRevision(revision)
 
 
-def parse_number(text: str) -> StoreRevision | None:
+def _parse_number(text: str) -> StoreRevision | None:
     try:
         return StoreRevision(int(text))
     except ValueError:

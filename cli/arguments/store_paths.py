@@ -13,6 +13,7 @@ from raftfs.errors import InvalidPath, NotADirectory, NotFound
 from raftfs_cli import selection
 from raftfs_cli.arguments.completion import complete_store_path
 lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.moments import as_point_in_time
 
 _WILDCARD: Final = re.compile(r"[*?]")
 """A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
@@ -107,7 +108,7 @@ def _escape_literal_parts(parts: list[str]) -> list[str]:
 
 async def _exists(client: AsyncClient, path: str, options: dict[str, Any]) -> bool:
     try:
-        await client.stat(path, **options)
+        await client.stat(path, **as_point_in_time(options))
     except NotFound, NotADirectory:
         return False
     return True

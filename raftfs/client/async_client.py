@@ -25,7 +25,6 @@ from raftfs.client.argument_types import (
     wrong_type,
 )
 from raftfs.client.callbacks import run_callers_code
-from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
@@ -218,8 +217,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         Conflict or Pruned if the version becomes unavailable during the download.
         """
         name = paths.normalize(remote, argument="remote")
-        revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query_params(consistency, max_staleness, revision)
+        query = await self._file_query(consistency, max_staleness, revision, at, timeout)
         target: Path | IO[bytes]
         if isinstance(local, (str, PathLike)):
             target = await to_thread(_download_destination, local, name)

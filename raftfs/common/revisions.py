@@ -5,34 +5,15 @@
   revision at which that version was written. A rename does not change it, so the version's current path may have held
   another file at that time.
 
-Both are plain ``int``, so programs can pass any integer. With the mypy option ``always_true = STRICT_REVISIONS``, which
-raftfs itself uses, they are distinct types. Convert a ``FileRevision`` only if the version was written at that path.
+Both are plain ``int``. A user's ``revision=`` can be either, so a node rejects it where the two would select different
+files. Code that reads a file at a ``StoreRevision`` passes it as ``at=``.
 """
 
 import re
 from typing import Final, TypeAlias
 
+FileRevision: TypeAlias = int
+StoreRevision: TypeAlias = int
+
 REVISION_AS_TEXT: Final = re.compile(r"revision:([0-9]{1,19})")
 """A revision of the store where a text may also be a time, as after ``--at``. A bare number could be a date."""
-
-STRICT_REVISIONS: Final = False
-
-if not STRICT_REVISIONS:
-    FileRevision: TypeAlias = int
-    StoreRevision: TypeAlias = int
-else:
-
-    class FileRevision(int):  # type: ignore[no-redef, unused-ignore]
-        pass
-
-    class StoreRevision(int):  # type: ignore[no-redef, unused-ignore]
-        def __add__(self, other: int, /) -> StoreRevision:
-            raise NotImplementedError
-
-        def __sub__(self, other: int, /) -> StoreRevision:
-            raise NotImplementedError
-
-
-if not STRICT_REVISIONS:  # without the option, mypy uses the first definition of a name, but Pyright uses the last
-    FileRevision: TypeAlias = int  # type: ignore[misc, no-redef, unused-ignore]
-    StoreRevision: TypeAlias = int  # type: ignore[misc, no-redef, unused-ignore]

@@ -28,7 +28,7 @@ from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
-from raftfs.client.api.moments import find_revision_at
+from raftfs.client.api.moments import as_point_in_time, find_revision_at, reject_revision_with_at
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.blocking.standard_io import FileMode
@@ -50,7 +50,6 @@ from raftfs.errors import (
     DirectoryNotEmpty,
     Forbidden,
     InvalidPath,
-    InvalidRequest,
     IsADirectory,
     NotADirectory,
     NotFound,
@@ -141,7 +140,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._blocking_loop: asyncio.AbstractEventLoop | None = None if self.asynchronous else options["loop"]
         self._loop_pid = os.getpid()
         self.host = host
-        _reject_both_revision_and_time(revision, at)
+        reject_revision_with_at(revision, at)
         self._created_at = datetime.now().astimezone()  # "1h" counts from now, even if it is resolved later
         self._point_in_time = at if revision is None else revision  # None for the current state
         if host is not None:
@@ -266,9 +265,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     # Options
 
     async def _read_options(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the client's arguments for a read with these options. They have ``revision`` instead of ``at``."""
+        """Return the client's arguments for a read with these options. ``at`` is resolved to a revision. The call's
+        ``revision`` keeps its name, because it may be a file's own one, which the client then checks."""
         selected = {**self._view_read_options, **call_options.select(options, call_options.READ)}
-        selected["revision"] = await self.find_revision(selected.get("revision"), selected.pop("at", None))
+        revision = await self.find_revision(selected.get("revision"), selected.get("at"))
+        if "revision" not in selected:
+            selected["at"] = revision
         return selected
 
     def _view(self) -> Self:
@@ -278,10 +280,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         view.__dict__ = dict(vars(self))
         return cast("Self", view)
 
-    async def _view_for_reading(self, options: dict[str, Any]) -> Self:
+    async def _view_for_reading(self, options: dict[str, Any], sources: Any, *, recursive: bool) -> Self:
         """Move the read options from ``options`` to a view."""
+        read = await self._read_options(options)
+        if recursive and "revision" in read and isinstance(sources, str | os.PathLike):
+            await self._exists(os.fspath(sources), **read)  # raises if that is a file, and the revision is ambiguous
+            read = as_point_in_time(read)  # it is not the own revision of each file below
         view = self._view()
-        view._view_read_options = await self._read_options(options)
+        view._view_read_options = read
         for name in call_options.READ:
             options.pop(name, None)
         return view
@@ -289,7 +295,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _hold_sources(self, sources: Any) -> ReadHolds:
         """Hold what a view reads from these paths or patterns, if it reads at a fixed revision."""
         holds = self._client._new_holds()
-        revision = self._view_read_options["revision"]
+        revision = as_point_in_time(self._view_read_options).get("at")
         if revision is None or isinstance(sources, Iterator):  # the call itself must consume an iterator
             return holds
         tops = set()
@@ -309,7 +315,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     ) -> StoreRevision | None:
         """Return the revision at which a call with these arguments reads, or None for the current state. Without
         arguments, the filesystem's own options apply."""
-        _reject_both_revision_and_time(revision, at)
+        reject_revision_with_at(revision, at)
         if at is not None:
             return await find_revision_at(self._client, at, None)
         if revision is not None or self._point_in_time is None:
@@ -408,9 +414,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Walk the tree at one revision. Unlike in fsspec, only "not found" errors may be suppressed."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
-        read = await self._read_options(options | {"revision": revision, "at": at})
-        if read["revision"] is None:
-            read["revision"] = (await self._client.list_page(paths.ROOT, limit=1, **read)).revision
+        read = as_point_in_time(await self._read_options(options | {"revision": revision, "at": at}))
+        if "at" not in read:
+            read["at"] = (await self._client.list_page(paths.ROOT, limit=1, **read)).revision
         path, found = self._strip_protocol(path), []
         try:
             found = await self._ls(path, **read)
@@ -427,7 +433,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         step: Any = (path, dirs, files) if detail else (path, list(dirs), list(files))
         with self._client._new_holds() as holds:
             if dirs:
-                holds.add(path, read["revision"])
+                holds.add(path, read["at"])
             if topdown:
                 yield step
             if maxdepth is None or maxdepth > 1:
@@ -501,7 +507,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 async for page in iter_pages(self._client, path, recursive=True, glob=glob, **read):
                     for entry in page.entries:
                         yield entry
-                    read = read | {"revision": page.revision}
+                    read = as_point_in_time(read) | {"at": page.revision}
                     holds.add(path, page.revision)
 
     # Reading
@@ -509,7 +515,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _cat(
         self, path: Any, recursive: bool = False, on_error: str = "raise", batch_size: int | None = None, **options: Any
     ) -> Any:
-        view = await self._view_for_reading(options)
+        view = await self._view_for_reading(options, path, recursive=recursive)
         with view._hold_sources(path):
             return await super(RaftfsFileSystem, view)._cat(path, recursive, on_error, batch_size, **options)
 
@@ -522,7 +528,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         maxdepth: int | None = None,
         **options: Any,
     ) -> Any:
-        view = await self._view_for_reading(options)
+        view = await self._view_for_reading(options, rpath, recursive=recursive)
         with view._hold_sources(rpath):
             return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
@@ -885,11 +891,6 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     def modified(self, path: str) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
-
-
-def _reject_both_revision_and_time(revision: StoreRevision | None, at: Moment | None) -> None:
-    if revision is not None and at is not None:
-        raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 
 
 def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Options, path: Any) -> Any:

@@ -120,6 +120,7 @@ class FilePart(_Request):
     - ``path``: ``length`` bytes of that file, starting at ``offset``, as of ``revision``. Without ``length``, the part
       extends to the end of the file. ``revision`` is a revision of the store, such as the ``Raftfs-Revision`` of a
       read. ``version`` is the ``revision`` that the file must have then; otherwise the request fails with ``conflict``.
+      With ``unambiguous``, it also fails if ``revision`` is that of another file, which was moved to ``path`` later.
     - ``upload``: all data of the upload with this name.
     - ``data``: bytes, encoded in base64.
     - ``text``: a string.
@@ -135,6 +136,7 @@ class FilePart(_Request):
     upload: str | None = None
     data: bytes | None = None
     text: str | None = None
+    unambiguous: bool | None = None
 
     @model_validator(mode="after")
     def _check_single_source(self) -> Self:

@@ -387,7 +387,7 @@ def test_open_file_reads_its_original_version_even_after_pickling(
         assert isinstance(copy, RaftfsFile)
         assert file.read() == copy.read() == b"old"
         assert file.info()["size"] == 3
-        with fs.open(path, revision=file.kwargs["revision"]) as again:
+        with fs.open(path, at=file.kwargs["at"]) as again:
             assert again.read() == b"old"
     assert fs.cat_file(path) == b"newer"
     assert fs.created(path) <= fs.modified(path)

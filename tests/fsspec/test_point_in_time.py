@@ -5,6 +5,7 @@ import pickle
 import time
 from collections.abc import Iterator
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -138,3 +139,24 @@ def test_invalid_at_option_is_not_reported_as_a_missing_file(
         fsspec.filesystem("raftfs", at="1h", revision=1)
     with pytest.raises(errors.InvalidRequest, match="mutually exclusive"):
         fs.ls("/", at="1h", revision=1)
+
+
+def test_own_revision_of_a_file_never_reads_the_file_that_it_replaced(
+    raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str, tmp_path: Path
+) -> None:
+    path = f"{folder}/a"
+    fs.pipe_file(path, b"old")
+    fs.pipe_file(f"{folder}/tmp", b"new")
+    with fs.open(path) as opened_before:
+        fs.mv(f"{folder}/tmp", path)
+        assert opened_before.read() == b"old"
+    revision = fs.info(path)["revision"]
+    for read in (fs.cat_file, fs.cat, fs.info, fs.open, partial(fs.cat, recursive=True)):
+        with pytest.raises(errors.Conflict, match="ambiguous"):
+            read(path, revision=revision)
+
+    view = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, revision=revision)
+    with view.open(path) as file:
+        assert file.read() == view.cat(path) == fs.cat_file(path, at=revision) == b"old"
+    fs.get(folder, str(tmp_path / "copy"), recursive=True, revision=revision)
+    assert (tmp_path / "copy/a").read_bytes() == b"old"

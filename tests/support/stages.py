@@ -234,7 +234,6 @@ STAGES = {
         "interfaces/s3/test_worker_state.py",
         "interfaces/webdav/test_clients.py::test_large_file_is_streamed_in_bounded_memory",
         "interfaces/webdav/test_clients.py::test_puts_survive_leader_failures_without_client_retries",
-        "repository/test_revision_types.py",
         "repository/test_rotation.py::test_every_deep_case_is_in_exactly_one_slice_unless_it_is_excluded",
         "server/api/test_gateway_heartbeats.py::test_node_stays_reachable_after_huge_byte_counts",
         "server/dashboard/test_admin.py",

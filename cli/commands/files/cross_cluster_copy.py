@@ -14,7 +14,7 @@ async def copy_between_clusters(
 ) -> AsyncIterator[Entry]:
     """Copy each (source, target) pair as of one revision, with content types and metadata. Yield the targets."""
     revision = await origin.revision()
-    entries = [await origin.stat(source, revision=revision) for source, _ in plan]
+    entries = [await origin.stat(source, at=revision) for source, _ in plan]
     for entry in entries:
         if entry.type == "directory" and not recursive:
             raise IsADirectory(f"{entry.path} is a directory")

@@ -57,7 +57,8 @@ def diff(
         raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
 
     async def compare(client: AsyncClient) -> bool:
-        revision = await revisions.resolve_revision(client, since, at)
+        past = await revisions.resolve_for_file(client, since, at)
+        revision = past.get("revision", past.get("at"))
         if new is None and await _is_or_was_directory(client, sides[0].path, revision):
             if revision is None:
                 raise InvalidRequest(
@@ -67,7 +68,7 @@ def diff(
                 await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision, omissions)
             )
         if new is None or not await _is_directory(client, sides[0]):
-            return await _diff_files_and_return_equal(client, *sides, same_file=new is None, revision=revision)
+            return await _diff_files_and_return_equal(client, *sides, same_file=new is None, past=past)
         if revision is not None:
             raise InvalidRequest(
                 "--revision and --at compare a directory with its own past state: omit the second directory"
@@ -103,30 +104,31 @@ async def _is_or_was_directory(client: AsyncClient, path: str, revision: StoreRe
     except NotFound:
         if revision is None:
             raise
-        return (await client.stat(path, revision=revision)).type == "directory"
+        return (await client.stat(path, at=revision)).type == "directory"
 
 
 async def _diff_files_and_return_equal(
-    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, revision: StoreRevision | None
+    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, past: dict[str, Any]
 ) -> bool:
-    """Print the output of diff(1) for two files, and return True if they are equal."""
+    """Print the output of diff(1) for two files, and return True if they are equal. ``past`` selects a version of
+    ``old``, as from ``resolve_for_file``."""
     program = shutil.which("diff")
     if program is None:
         raise ConfigError("comparing files requires the diff program: install diffutils")
-    if same_file and revision is None:
+    if same_file and not past:
         versions = (await client.history.list(old.path, limit=2)).versions
         if len(versions) < 2:
             raise NotFound(f"{old.path} has no previous version in the history")
-        revision = versions[1].at
+        past = {"at": versions[1].at}
     with tempfile.TemporaryDirectory(prefix="raftfs-") as temp_dir:
         files, labels = [], []
-        for number, (side, at) in enumerate(((old, revision), (new, None))):
+        for number, (side, options) in enumerate(((old, past), (new, {}))):
             label, file = str(side.local), side.local
             if file is None:
-                label = paths.normalize(side.path) + ("" if at is None else f"@{at}")
+                label = paths.normalize(side.path) + "".join(f"@{revision}" for revision in options.values())
                 file = Path(temp_dir, str(number))
                 with await to_thread(file.open, "wb") as copy:  # a stored link is compared as text
-                    await client.get(side.path, copy, revision=at)
+                    await client.get(side.path, copy, **options)
             files.append(str(file))
             labels += ["--label", output.printable(label, allowed="")]
         command = [program, "-u", *labels, "--", *files]

@@ -99,7 +99,7 @@ async def _download_for_edit(client: AsyncClient, path: str, copy: Path) -> Entr
     if is_stored_link(entry):
         raise InvalidRequest(f"{path} is a symbolic link: edit its target, which `raftfs cat` prints")
     with copy.open("wb") as file:  # the stored mode may be read-only, and the directory is private
-        await client.get(path, file, revision=at)
+        await client.get(path, file, at=at)
     return entry
 
 

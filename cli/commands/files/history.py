@@ -150,9 +150,10 @@ def undelete(
     output.set_command_name("undelete")  # selects the hints for errors, under both of this command's names
 
     async def restore(client: AsyncClient) -> Entry:
-        chosen = await revisions.resolve_revision(client, revision, at)
+        past = await revisions.resolve_for_file(client, revision, at)
+        chosen = past.get("revision", past.get("at"))
         try:
-            return await client.trash.restore(path, target, revision=chosen, replace=replace, parents=True)
+            return await client.trash.restore(path, target, replace=replace, parents=True, **past)
         except Pruned:
             if chosen is None:
                 raise

@@ -91,7 +91,7 @@ async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, opt
 
 async def _print_listings(client: AsyncClient, given: list[str], style: _ListFormat, options: dict[str, Any]) -> None:
     """Print the files first, then each directory under a heading with its path, as Unix ls does."""
-    found = [await client.stat(path, **connection.read_option_kwargs()) for path in given]
+    found = [await client.stat(path, **connection.file_option_kwargs()) for path in given]
     files = [entry for entry in found if entry.type == "file"]
     _print_entries(files, "", style)
     is_first = not files
@@ -121,6 +121,8 @@ async def _list_pages(
     except NotADirectory:
         if options.get("glob") is not None:
             raise
+        if "revision" in (for_file := connection.file_option_kwargs()):
+            await client.stat(path, **for_file)  # raises if it is the own revision of another file
         entry, at = await locate(client, path, **connection.read_option_kwargs())
         yield EntryList(entries=[entry], next=None, revision=at)
 
@@ -203,9 +205,9 @@ def _reversed_with_is_last(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
 @connection.with_read_options
 def stat(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    options = connection.read_option_kwargs()
 
     async def look_up(client: AsyncClient) -> tuple[Entry, PublicAccess | None]:
+        options = connection.file_option_kwargs()
         entry = await client.stat(path, author=True, **options)
         if _reads_the_past(options):
             return entry, None

@@ -51,7 +51,7 @@ async def undelete_retained_entries(
 
     async def undelete_file(entry: Entry) -> None:
         with omissions.if_unreadable(entry.path):
-            await client.trash.restore(entry.path, destination(entry.path), revision=revision)
+            await client.trash.restore(entry.path, destination(entry.path), at=revision)
 
     await create_directory(target, top.metadata)
     plain_directories = set[str]()  # by their old paths

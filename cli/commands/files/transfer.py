@@ -263,7 +263,8 @@ def get(
         options = connection.read_option_kwargs()
         found = await store_paths.expand_globs(client, sources, **options)
         into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or destination.is_dir()
-        entries = [await _stat_source(client, targets.directory_of_slash_dot(one) or one, options) for one in found]
+        for_file = connection.file_option_kwargs()
+        entries = [await _stat_source(client, targets.directory_of_slash_dot(one) or one, for_file) for one in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
@@ -281,7 +282,7 @@ def get(
             holds.add_all([entry.path for entry, _ in plan], options.get("revision"))
             for entry, local in plan:
                 with omissions.if_download_fails(entry.path) if len(found) > 1 else contextlib.nullcontext():
-                    fetched.append(await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions))
+                    fetched.append(await _download_file_or_tree(client, entry, local, for_file, jobs, meter, omissions))
         return fetched
 
     with reporting_omissions() as omissions:
@@ -349,7 +350,9 @@ def _download_to_stdout(sources: list[str], quiet: bool) -> None:
         with client._new_holds() as holds:
             holds.add_all(found, options.get("revision"))
             for source in found:
-                await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
+                await client.get(
+                    source, sys.stdout.buffer, progress=meter.add_transfer(), **connection.file_option_kwargs()
+                )
 
     with output.exit_on_broken_pipe(), open_progress_meter("fetched", quiet=quiet, to_stdout=True) as meter:
         connection.run_with_client(fetch)

@@ -8,6 +8,7 @@ from raftfs import limits, models
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.moments import reject_revision_with_at
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
@@ -35,10 +36,12 @@ class Slice:
     length: int | None = None
     """The number of bytes. None means up to the end of the file."""
     revision: StoreRevision | None = None
-    """The revision of the store at which the file is read. None means the version that is current when ``compose``
-    commits. Do not pass ``entry.revision``: if the file was renamed, its path held another file at that revision."""
+    """The revision at which the file is read, as for ``read``. Without it and ``at``, the part is the version that is
+    current when ``compose`` commits."""
     version: FileRevision | None = None
     """The ``entry.revision`` that the file must have. If the slice selects another version, Conflict is raised."""
+    at: StoreRevision | None = None
+    """The revision of the store at which the file is read. Unlike ``revision``, it is never taken for a file's own."""
 
 
 @dataclass(frozen=True)
@@ -60,13 +63,15 @@ def to_file_part(part: Part) -> models.transactions.FilePart:
     if isinstance(part, Held):
         return build_model(models.transactions.FilePart, upload=part.upload)
     part = part if isinstance(part, Slice) else Slice(cast("StorePath", part))
+    reject_revision_with_at(part.revision, part.at)
     return build_model(
         models.transactions.FilePart,
         path=paths.normalize(part.path),
         offset=part.offset,
         length=part.length,
-        revision=part.revision,
+        revision=part.revision if part.at is None else part.at,
         version=part.version,
+        unambiguous=(part.revision is not None and part.version is None) or None,
     )
 
 

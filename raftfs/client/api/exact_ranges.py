@@ -10,7 +10,7 @@ async def read_exactly(
 ) -> bytes:
     """Read a range of a version whose size is known. Once that version is permanently deleted, a read at its revision
     can find a shorter one, which must not pass for its end."""
-    data = await client.read(path, start=start, stop=stop, revision=revision)
+    data = await client.read(path, start=start, stop=stop, at=revision)
     if len(data) != stop - start:
         raise RangeNotSatisfiable(f"{path} ends at byte {start + len(data)}, but at least {stop} bytes were expected")
     return data

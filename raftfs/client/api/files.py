@@ -91,16 +91,16 @@ class FileOperationsMixin(ListingMixin):
 
         - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
           most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
-        - ``revision``: read the file as it was at this revision.
-        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``, or in the snapshot
-          with this name; see ``history.revision_at``.
+        - ``at``: read the file as it was at this point in time: a snapshot's name, a time such as ``"yesterday"`` or a
+          ``datetime``, or a revision of the store; see ``history.revision_at``.
+        - ``revision``: read the file as it was at this revision, which may be the file's own. Raises Conflict instead
+          of returning another file, which the path held before this one was moved there.
 
         Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` exceeds the size, Unavailable,
         DeadlineExceeded.
         """
         check_byte_range(start, stop)
-        revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query_params(consistency, max_staleness, revision)
+        query = await self._file_query(consistency, max_staleness, revision, at, timeout)
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             async with enforce_call_timeout(timeout):
                 if start == stop:
@@ -143,8 +143,7 @@ class FileOperationsMixin(ListingMixin):
         """Return the bytes of a file and the entry of the same version, with one request. Pass the entry's ``revision``
         as ``if_match`` to write only if the file is unchanged. The arguments and errors are the same as for ``read``.
         """
-        revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query_params(consistency, max_staleness, revision)
+        query = await self._file_query(consistency, max_staleness, revision, at, timeout)
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             async with enforce_call_timeout(timeout):
                 normal = paths.normalize(path)
@@ -667,9 +666,10 @@ class FileOperationsMixin(ListingMixin):
         start = options.get("start", 0)
         stop = options.get("stop")
         check_byte_range(start, stop)
-        revision = await self._resolve_revision(options.get("revision"), options.get("at"), timeout)
         consistency = options.get("consistency", "linearizable")
-        query = encoding.read_query_params(consistency, options.get("max_staleness"), revision)
+        query = await self._file_query(
+            consistency, options.get("max_staleness"), options.get("revision"), options.get("at"), timeout
+        )
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             pinned, entry = await pin_file_version(self._transport, path, query, timeout)
         if start > pinned.size:

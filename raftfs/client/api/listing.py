@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
-from raftfs.client.api.moments import find_revision_at
+from raftfs.client.api.moments import find_revision_at, reject_revision_with_at
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
@@ -28,7 +28,6 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
-    InvalidRequest,
     IsADirectory,
     NotADirectory,
     NotFound,
@@ -53,11 +52,23 @@ class ListingMixin(BaseClientMixin):
     async def _resolve_revision(
         self, revision: StoreRevision | None, at: Moment | None, timeout: float | None = None
     ) -> StoreRevision | None:
-        if at is None:
-            return revision
+        reject_revision_with_at(revision, at)
+        return revision if at is None else await find_revision_at(self, at, timeout)
+
+    async def _file_query(
+        self,
+        consistency: Consistency,
+        max_staleness: float | None,
+        revision: StoreRevision | None,
+        at: Moment | None,
+        timeout: float | None,
+    ) -> dict[str, str]:
+        """Return the query of a request for one file. A ``revision`` may be the file's own, so the node checks it."""
+        resolved = await self._resolve_revision(revision, at, timeout)
+        query = encoding.read_query_params(consistency, max_staleness, resolved)
         if revision is not None:
-            raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
-        return await find_revision_at(self, at, timeout)
+            query["unambiguous"] = "true"
+        return query
 
     async def stat(
         self,
@@ -72,8 +83,7 @@ class ListingMixin(BaseClientMixin):
     ) -> Entry:
         """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. With ``author``, the
         entry also says who made its last change, if that is known. Raises NotFound."""
-        revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query_params(consistency, max_staleness, revision)
+        query = await self._file_query(consistency, max_staleness, revision, at, timeout)
         normal = paths.normalize(path)
 
         async def consume(response: NodeResponse) -> Entry:
@@ -102,9 +112,13 @@ class ListingMixin(BaseClientMixin):
         """Send a HEAD request for a path. ``is_directory`` is a guess; if it is wrong, retry with the other type."""
         while True:
             target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
+            sent = dict(query or {})
+            if is_directory:  # only a file's revision can be ambiguous
+                sent.pop("unambiguous", None)
             try:
-                request = Request("HEAD", target, query=query or {}, headers=headers or {}, timeout_s=timeout)
-                return await self._transport.send(request, consume)
+                request = Request("HEAD", target, query=sent, headers=headers or {}, timeout_s=timeout)
+                with responses.explaining_ambiguity(path, sent):
+                    return await self._transport.send(request, consume)
             except IsADirectory:
                 is_directory = True
             except NotADirectory:
@@ -294,7 +308,7 @@ class ListingMixin(BaseClientMixin):
             if not has_wildcard(pattern):
                 path = paths.join(directory, below[0])
                 with suppress(InvalidPath):  # no file can have an invalid name
-                    yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]
+                    yield [await self.stat(path, consistency=consistency, at=revision, timeout=timeout)]
                 return
             async for page in iter_pages(
                 self,

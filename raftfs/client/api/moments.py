@@ -1,6 +1,8 @@
 """Resolves a point in time to a revision, for the library, the command, fsspec and the mount."""
 
+from collections.abc import Mapping
 from datetime import datetime
+from typing import Any
 
 from raftfs import models
 from raftfs.client.api.base import BaseClientMixin
@@ -9,6 +11,16 @@ from raftfs.client.http.request import Request
 from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, parses_as_time, to_past_datetime
 from raftfs.common.revisions import REVISION_AS_TEXT, StoreRevision
 from raftfs.errors import Forbidden, InvalidRequest, Unauthorized
+
+
+def reject_revision_with_at(revision: StoreRevision | None, at: Moment | None) -> None:
+    if revision is not None and at is not None:
+        raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
+
+
+def as_point_in_time(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a read with ``at`` instead of ``revision``, which is known not to be a file's own."""
+    return {"at" if name == "revision" else name: value for name, value in options.items() if value is not None}
 
 
 async def find_revision_at(

@@ -89,7 +89,7 @@ class ReadSet:
     async def _read_at_revision[T](self, path: str, read: Callable[..., Awaitable[T]]) -> T:
         """Record it if the revision has become unreadable, so that the function starts again."""
         try:
-            return await read(path, revision=await self._pin_revision(), timeout=self._timeout)
+            return await read(path, at=await self._pin_revision(), timeout=self._timeout)
         except Pruned:
             self.unreadable_path = path
             raise

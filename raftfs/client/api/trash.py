@@ -16,7 +16,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import QuotaExceeded, RaftfsError, TooLarge
+from raftfs.errors import NotADirectory, NotFound, Pruned, QuotaExceeded, RaftfsError, TooLarge
 from raftfs.models import Entry, UndeleteRequest, VersionList
 from raftfs.models.validation import build_model
 
@@ -71,8 +71,9 @@ class Trash[C](Namespace[C]):
 
         - ``target``: the path to restore to. The default is the original path. If it ends with a slash, a file goes
           into that directory and keeps its name.
-        - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
-        - ``at``: restore ``path`` as it was at this time or in this snapshot, as for ``read``.
+        - ``revision``: restore ``path`` as it was at this revision, as for ``read``. The default is its most recent
+          version.
+        - ``at``: restore ``path`` as it was at this point in time, as for ``read``.
         - ``replace``: replace an existing ``target``.
         - ``parents``: create missing parent directories of ``target``.
 
@@ -90,6 +91,8 @@ class Trash[C](Namespace[C]):
             replace=replace,
             parents=parents,
         )
+        if revision is not None:
+            await self._reject_ambiguous(body.source, revision, timeout)
         with adding_hints_to_errors(
             no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
         ):
@@ -101,6 +104,16 @@ class Trash[C](Namespace[C]):
                 if (found := await self._find_deleted_directory(body, timeout)) is None:
                     raise
             return await self._restore_stepwise(body, found, timeout)
+
+    async def _reject_ambiguous(self, path: str, revision: StoreRevision, timeout: float | None) -> None:
+        """A caller learns a file's revision at ``path`` only after the file has come there, so this check is final."""
+        try:
+            await self._client.stat(path, revision=revision, timeout=timeout)
+        except NotFound, NotADirectory, Pruned:  # the restore itself reports these
+            return
+        except RaftfsError as error:
+            error.outcome = "not_applied"
+            raise
 
     async def _restore_as_removed(self, path: str, target: str | None = None, *, parents: bool = False) -> Entry:
         """Take a directory out of the trash, without the entries that were deleted before it."""
@@ -116,7 +129,7 @@ class Trash[C](Namespace[C]):
             revision = next((one.at for one in versions if one.removed or one.inode not in current), None)
         if revision is None:
             return None
-        found = await self._client.stat(request.source, revision=StoreRevision(revision), timeout=timeout)
+        found = await self._client.stat(request.source, at=StoreRevision(revision), timeout=timeout)
         return StoreRevision(revision) if found.type == "directory" else None
 
     async def _restore_stepwise(
@@ -130,7 +143,7 @@ class Trash[C](Namespace[C]):
         client = self._client
         source = request.source
         target = paths.normalize(request.target or source)
-        original = await client.stat(source, revision=revision, timeout=timeout)
+        original = await client.stat(source, at=revision, timeout=timeout)
         staging = paths.join(paths.split(target)[0], f"undelete-{secrets.token_hex(8)}")
         await client.mkdir(staging, parents=request.parents, timeout=timeout)
         try:
@@ -156,8 +169,7 @@ class Trash[C](Namespace[C]):
     ) -> None:
         """Wait for all requests even if one fails, so that none outlives the directory."""
         requests = [
-            self.restore(one.path, paths.join(directory, one.name), revision=revision, timeout=timeout)
-            for one in entries
+            self.restore(one.path, paths.join(directory, one.name), at=revision, timeout=timeout) for one in entries
         ]
         for result in await asyncio.gather(*requests, return_exceptions=True):
             if isinstance(result, BaseException):

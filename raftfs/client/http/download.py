@@ -258,7 +258,8 @@ async def pin_file_version(
         pinned = _version_from_headers(target, query, size, response.headers, url)
         return pinned, responses.parse_entry(paths.normalize(path), response.headers, url)
 
-    return await transport.send(Request("HEAD", target, query=query, timeout_s=timeout_s), consume)
+    with responses.explaining_ambiguity(paths.normalize(path), query):
+        return await transport.send(Request("HEAD", target, query=query, timeout_s=timeout_s), consume)
 
 
 async def open_download(
@@ -335,6 +336,8 @@ def _version_from_headers(
         StoreRevision(int(query["revision"])) if "revision" in query else responses.parse_store_revision(headers, url)
     )
     mode = stored_mode({MODE: headers.get(_MODE_HEADER, "")}, headers.get("Content-Type"))
+    # A later rename must not make the revision of a running download ambiguous. Its ETag identifies the version.
+    query = {name: value for name, value in query.items() if name != "unambiguous"}
     return PinnedVersion(target, query, size, responses.parse_etag(headers, url), revision, mode)
 
 

@@ -159,6 +159,22 @@ def adding_hints_to_errors(**hints: str) -> Iterator[None]:
         raise
 
 
+@contextmanager
+def explaining_ambiguity(path: str, query: Mapping[str, str]) -> Iterator[None]:
+    """Wrap a HEAD request for a file, whose response has no body that could say why a revision was rejected."""
+    try:
+        yield
+    except errors.Conflict as error:
+        if "unambiguous" in query:
+            revision = query["revision"]
+            error.detail = (
+                f"revision {revision} is ambiguous: it is the revision of the file that was moved to {path} later. "
+                f"Use at={revision} (--at revision:{revision}) for the one that was there before, or a revision from "
+                "the path's history"
+            )
+        raise
+
+
 def _gateway_protocol(headers: Mapping[str, str]) -> str | None:
     """Return the protocol, with its article, if an error response is from a server for S3 or WebDAV."""
     if "x-amz-request-id" in headers:

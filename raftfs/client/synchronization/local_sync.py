@@ -527,7 +527,7 @@ async def sync_from_store(
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not omissions.errors)
-    await target.create_top(client, revision=revision)
+    await target.create_top(client, at=revision)
     displaced = _DisplacedEntries(target)
     try:
         await target.try_each(plan.type_conflicts + unlinked, displaced.move_aside)
@@ -666,7 +666,7 @@ async def _download_files(
             omissions=target.omissions,
             may_replace=may_replace,
         )
-    await target.download_links(client, links, may_replace, revision=revision)
+    await target.download_links(client, links, may_replace, at=revision)
     return [name for name in files if guard.changed and target.path_of(name) in guard.changed]
 
 

@@ -193,7 +193,7 @@ class _RemoteSyncRun:
     async def _create_top(self) -> None:
         metadata = {}
         with suppress(Pruned):
-            if entry := await self._client._stat_if_permitted(self._source, revision=self._revision):
+            if entry := await self._client._stat_if_permitted(self._source, at=self._revision):
                 metadata = metadata_for_directory_copy(entry.metadata)
         await create_directories(self._target_client, {self._target: metadata})
 
@@ -246,7 +246,7 @@ class _RemoteSyncRun:
         if self._target_client is not self._client:
             try:
                 contents = await asyncio.gather(
-                    *(self._client.read(entry.path, revision=self._revision) for entry in entries)
+                    *(self._client.read(entry.path, at=self._revision) for entry in entries)
                 )
             except FILE_READ_ERRORS:
                 return False
@@ -256,7 +256,7 @@ class _RemoteSyncRun:
             if contents:
                 transaction.write(path, contents[number], **options)
             else:
-                parts = [Slice(entry.path, 0, entry.size, self._revision)] if entry.size else []
+                parts = [Slice(entry.path, 0, entry.size, at=self._revision)] if entry.size else []
                 transaction.compose(path, parts, **options)
             if changes := self._inherited_metadata_removals(entry):
                 transaction.set_metadata(path, changes)
@@ -281,7 +281,7 @@ class _RemoteSyncRun:
         moved = tally.progress_callback_for_file(path)
         parts: list[Slice | _RemoteFileRangeBody]
         if self._target_client is self._client:
-            parts = [Slice(entry.path, 0, entry.size, self._revision)]
+            parts = [Slice(entry.path, 0, entry.size, at=self._revision)]
         else:
             parts = self._plan_delta_parts(entry, self._target_entries.get(name))
         options = self._write_options(entry)

@@ -74,7 +74,7 @@ class ObjectLockIndex:
                 self._add(version.path, version.revision, version.object_lock)
                 continue
             with suppress(NotFound, NotADirectory):  # perhaps only the file's metadata has changed since
-                earlier = await client.stat(version.path, revision=revision)
+                earlier = await client.stat(version.path, at=revision)
                 if earlier.object_lock is not None:
                     self._add(earlier.path, earlier.revision, earlier.object_lock)
 

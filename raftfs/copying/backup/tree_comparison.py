@@ -114,7 +114,7 @@ async def describe_conflict(client: AsyncClient, pair: BackupClusterPair, revisi
 async def _has_same_content(client: AsyncClient, path: str, item: FileLine, revision: StoreRevision | None) -> bool:
     at = 0
     for chunk in item.chunks:
-        data = await client.read(path, start=at, stop=at + chunk.length, revision=revision)
+        data = await client.read(path, start=at, stop=at + chunk.length, at=revision)
         if blake3(data).hexdigest() != chunk.digest:
             return False
         at += chunk.length

@@ -168,9 +168,9 @@ class ObjectLockMatcher:
         reached, shown = target.marker.revision, target.status.shown
         if reached is None or not version.revision <= reached <= version.at or target.failures().find_at_or_above(path):
             return []
-        if (await self._source.stat(path, revision=reached)).revision != version.revision:
+        if (await self._source.stat(path, at=reached)).revision != version.revision:
             return []
-        return [await target.client.stat(path, revision=shown)]
+        return [await target.client.stat(path, at=shown)]
 
 
 async def _group_by_path(client: AsyncClient, top: str) -> AsyncGenerator[list[LockedVersion]]:

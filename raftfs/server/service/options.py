@@ -23,6 +23,7 @@ class ReadOptions(Struct, frozen=True):
     max_staleness_s: float = 10.0
     revision: StoreRevision | None = None
     timeout_s: float | None = None
+    unambiguous: bool = False  # ``revision`` may be a file's own one: see ``require_unambiguous``
 
 
 class ReadInfo(Struct, frozen=True):

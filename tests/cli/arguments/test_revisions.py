@@ -128,3 +128,22 @@ def test_invalid_at_and_revision_values_are_usage_errors(raftfs: Raftfs) -> None
     assert done.err.startswith("raftfs: --revision 'soon' is neither a revision number nor a snapshot name (")
     assert raftfs("ls", "--at", "1h", "--revision", "1").code == exit_codes.USAGE
     assert raftfs("sync", "--at", "1h", ".", "raftfs:/x").code == exit_codes.USAGE
+
+
+def test_own_revision_of_a_file_never_selects_the_file_that_it_replaced(raftfs: Raftfs, home: Path) -> None:
+    path = f"/saved{home.name}/f"
+    for content, target in (("old", path), ("new", f"{path}.tmp")):
+        (home / "file").write_text(content)
+        raftfs("put", "file", target)
+    raftfs("snapshot", "create", f"saving-{home.name}")
+    raftfs("mv", f"{path}.tmp", path)
+    revision = str(json.loads(raftfs("stat", path, "--json").out)["revision"])
+    for command in ("cat", "stat", "ls", "get", "diff", "history restore", "history delete"):
+        done = raftfs(*command.split(), path, "--revision", revision)
+        assert done.code != 0, command
+        assert "ambiguous" in done.err, command
+    for words in (("--at", f"revision:{revision}"), ("--revision", f"saving-{home.name}")):
+        assert raftfs("cat", path, *words).out == "old"
+        assert raftfs("stat", path, *words).code == 0
+    listed = [line.split()[0] for line in raftfs("history", "list", path).out.splitlines()[1:]]
+    assert [raftfs("cat", path, "--revision", one).out for one in listed] == ["new", "old"]

@@ -111,7 +111,7 @@ async def test_slice_must_select_the_version_that_it_names(fs: AsyncClient, fold
     parts = [
         Slice(conf, version=new.revision),
         Slice(conf, 0, 3, revision=new.revision, version=old.revision),
-        Slice(conf, 0, 3, revision=new.revision),
+        Slice(conf, 0, 3, at=new.revision),
     ]
     await fs.compose(copy, parts)
     assert await fs.read(copy) == b"newoldold"

@@ -83,7 +83,10 @@ async def test_download_of_an_old_version_resumes_at_the_same_revision(
 ) -> None:
     scripted.play(content(BIG, cut=1000), content(BIG))
     assert await quick.read("/f", revision=3) == BIG
-    assert [seen.target for seen in scripted.seen] == ["/v1/files/f?revision=3"] * 2
+    assert [seen.target for seen in scripted.seen] == [
+        "/v1/files/f?revision=3&unambiguous=true",
+        "/v1/files/f?revision=3",
+    ]
 
 
 # Responses from servers other than raftfs

@@ -33,12 +33,12 @@ async def read_tree(client: AsyncClient, top: str = "/", revision: int | None = 
     """Return everything that a restore must reproduce, read with ordinary client calls. A complete restore also
     stores the S3 ETags among the checksums."""
     found: dict[str, Any] = {}
-    root = await client.stat(top, revision=revision)
+    root = await client.stat(top, at=revision)
     entries: list[Entry] = [root]
     if root.type == "directory":
         entries += [entry async for entry in client.list(top, recursive=True, revision=revision)]
     for entry in entries:
-        data = await client.read(entry.path, revision=revision) if entry.type == "file" else None
+        data = await client.read(entry.path, at=revision) if entry.type == "file" else None
         found[entry.path] = (entry.type, data, entry.content_type, without_checksums(entry.metadata))
     return found
 

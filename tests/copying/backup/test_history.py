@@ -88,7 +88,7 @@ async def describe_tree(fs: AsyncClient, revision: int | None = None) -> dict[st
     found = {}
     async for entry in fs.list("/", recursive=True, revision=revision):
         is_file = entry.type == "file"
-        data = fingerprint(await fs.read(entry.path, revision=revision)) if is_file else None
+        data = fingerprint(await fs.read(entry.path, at=revision)) if is_file else None
         found[entry.path] = (data, entry.created_ms, entry.modified_ms, entry.names_changed_ms)
     return found
 

@@ -70,7 +70,7 @@ async def assert_history(client: AsyncClient, records: Sequence[VersionRecord]) 
     ]
     for one in found.versions:
         if not one.record.is_marker:
-            assert await client.read(KEY, revision=one.at) == data_of(one.record)
+            assert await client.read(KEY, at=one.at) == data_of(one.record)
     assert await client.exists(KEY) == any(one.is_current for one in records)
 
 
@@ -107,7 +107,7 @@ async def test_versions_can_be_copied_again_into_a_recreated_bucket(clusters: Cl
     await client.write(KEY, b"newer")
     for record in (records[0], records[2], records[3]):
         found = await client.history.show(KEY, record.version_id)
-        assert await client.read(KEY, revision=found.at) == data_of(record)
+        assert await client.read(KEY, at=found.at) == data_of(record)
 
 
 async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clusters: Clusters) -> None:
@@ -132,7 +132,7 @@ async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clust
     copied = await describe(target)
     assert copied == await describe(source)
     assert [one.author.name for one in copied[KEY]] == ["app"] * 3
-    assert await target.read(KEY, revision=(await history(target)).versions[0].at) == large
+    assert await target.read(KEY, at=(await history(target)).versions[0].at) == large
     assert not await target.exists("/bucket/d")
 
     revision = await target.revision()

@@ -43,7 +43,7 @@ async def read_tree(client: AsyncClient, roots=("/",), revision=None, known=None
                 for entry in page.entries:
                     data, chunks = entry.data, tuple(entry.chunks)
                     if data is None and entry.size:
-                        data = known.get(chunks) or await client.read(entry.path, revision=page.revision)
+                        data = known.get(chunks) or await client.read(entry.path, at=page.revision)
                         known[chunks] = data
                     found[entry.path] = (
                         entry.type,

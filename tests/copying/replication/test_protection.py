@@ -33,7 +33,7 @@ def retained(mode: str = "governance", *, legal_hold: bool = False) -> ObjectLoc
 async def locks(site: AsyncClient) -> dict:
     """Return (path, data) → lock for all locked versions."""
     versions = (await site.admin.retention.list()).versions
-    return {(one.path, await site.read(one.path, revision=one.at)): one.object_lock for one in versions}
+    return {(one.path, await site.read(one.path, at=one.at)): one.object_lock for one in versions}
 
 
 async def enable(site: AsyncClient, path: str, *default: str, **period: int) -> None:
@@ -198,7 +198,7 @@ async def test_own_object_lock_of_the_standby_does_not_stall_random_changes(site
             assert found.pop(path)[0] == "directory"
         assert found == expected
     (held,) = [one for one in (await target.admin.retention.list()).versions if one.object_lock.legal_hold]
-    assert await target.read(held.path, revision=held.at) == b"first"
+    assert await target.read(held.path, at=held.at) == b"first"
 
 
 async def test_failback_merges_locks_and_is_not_stopped_by_them(clusters):

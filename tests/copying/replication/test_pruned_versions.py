@@ -60,7 +60,7 @@ async def replace_and_expend(cluster, source, entry) -> None:
 
 async def read_versions(site: AsyncClient, path: str) -> list[bytes]:
     versions = (await site.history.list(path)).versions
-    return [await site.read(path, revision=one.at) for one in reversed(versions)]
+    return [await site.read(path, at=one.at) for one in reversed(versions)]
 
 
 async def read_all_contents(site: AsyncClient, roots) -> set[bytes]:
@@ -72,7 +72,7 @@ async def read_all_contents(site: AsyncClient, roots) -> set[bytes]:
                 async for page in site._export_pages(root, revision=revision, skip_pruned=True):
                     for entry in page.entries:
                         if entry.size and tuple(entry.chunks) not in found:
-                            found[tuple(entry.chunks)] = await site.read(entry.path, revision=revision)
+                            found[tuple(entry.chunks)] = await site.read(entry.path, at=revision)
     return set(found.values())
 
 

@@ -16,7 +16,7 @@ async def read_versions(site: AsyncClient, *paths: str) -> dict[tuple[str, str |
     for path in paths:
         page = await site.history.list(path)
         for version in page.versions:
-            found[path, version.version_id] = await site.read(path, revision=version.since)
+            found[path, version.version_id] = await site.read(path, at=version.since)
         found |= {(path, removal.version_id): None for removal in page.removals}
     return found
 

@@ -338,7 +338,7 @@ def test_download_outlasts_the_history_of_its_file(site: Site) -> None:
         chunk = chunk_path(site.cluster.data_dir("n1") / "chunks", hash_chunk(garbage))
         wait_until("a later version's chunk to be deleted", lambda: not chunk.exists())
         with pytest.raises(Pruned):
-            fs.read("/bucket/replaced", revision=StoreRevision(earlier))
+            fs.read("/bucket/replaced", at=StoreRevision(earlier))
         assert body + receive(connection, len(data) - len(body)) == data
     fs.admin.cluster.set_settings({"history_age_s": None})
 

@@ -75,7 +75,7 @@ def test_condition_on_another_file_is_checked_with_the_write(
         seen = fs.stat(guard).revision
         status = drive(method, path, b"", If=f'<{guard}> (["r{seen}"])').status
         if status != 412:
-            assert fs.stat(guard, revision=fs.stat(path).revision).revision == seen
+            assert fs.stat(guard, at=fs.stat(path).revision).revision == seen
         return status == 201
 
     fs.write(guard, b"")

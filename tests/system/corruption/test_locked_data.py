@@ -22,7 +22,7 @@ def _run(*arguments: str) -> str:
 
 def _is_pruned(client: Client, path: str, revision: int) -> bool:
     try:
-        client.stat(path, revision=revision)
+        client.stat(path, at=revision)
     except Pruned:
         return True
     return False
@@ -60,4 +60,4 @@ def test_chunks_of_locked_data_are_reported_with_their_paths_and_repaired() -> N
         cluster.start(node)
         wait_until("the repair", lambda: len(chunk_files(cluster.data_dir(node))) == 2)
         verify_converged(cluster)
-        assert {path: client.read(path, revision=revisions[path]) for path in files} == files
+        assert {path: client.read(path, at=revisions[path]) for path in files} == files

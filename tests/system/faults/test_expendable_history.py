@@ -68,7 +68,7 @@ def compact(fs, s3, numbers, pause_s=0.0):
 
 def is_readable(fs, path, revision):
     try:
-        return len(fs.read(path, revision=revision)) == BLOCK_BYTES
+        return len(fs.read(path, at=revision)) == BLOCK_BYTES
     except Pruned:
         return False
 

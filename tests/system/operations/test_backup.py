@@ -46,7 +46,7 @@ def read_tree(client: Client, revision: int | None = None) -> dict[str, Any]:
     """Return everything that a restore must reproduce, by path."""
     found: dict[str, Any] = {}
     for entry in client.list("/", recursive=True, revision=revision):
-        data = client.read(entry.path, revision=revision) if entry.type == "file" else None
+        data = client.read(entry.path, at=revision) if entry.type == "file" else None
         found[entry.path] = (entry.type, data, entry.content_type, without_checksums(entry.metadata))
     return found
 

@@ -53,10 +53,10 @@ def list_flagged_without_block(target: Store, first: int) -> set[str]:
         for event in events:
             for path in ("/blocked/folder", "/blocked/key", "/open/public", "/open/revoked"):
                 try:
-                    is_flagged = target.root.stat(path, revision=event.revision).public
+                    is_flagged = target.root.stat(path, at=event.revision).public
                 except errors.NotFound:
                     continue
-                settings = target.root.stat(path.rpartition("/")[0], revision=event.revision).metadata
+                settings = target.root.stat(path.rpartition("/")[0], at=event.revision).metadata
                 if is_flagged and "s3:public-access-block" not in settings:
                     found.add(path)
             if event.revision >= last:

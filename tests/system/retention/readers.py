@@ -58,7 +58,7 @@ def _listing(site: Site, directory: str) -> Reading:
     entries = site.fs.list(directory, page_size=1)
     first = next(entries)
     yield None
-    yield [site.fs.read(entry.path, revision=revision) for entry in [first, *entries]]
+    yield [site.fs.read(entry.path, at=revision) for entry in [first, *entries]]
 
 
 @contextmanager
@@ -155,7 +155,7 @@ def _standby(site: Site, directory: str) -> Reading:
 
     def read_versions(path: str) -> list[bytes]:
         versions = site.other_fs.history.list(path).versions
-        return [site.other_fs.read(path, revision=one.at) for one in reversed(versions)]
+        return [site.other_fs.read(path, at=one.at) for one in reversed(versions)]
 
     assert read_versions("/report") == reports, "versions that the source still has are missing"
     yield [read_versions(f"{directory}/{number}")[0] for number in range(len(_TREE))]

@@ -67,8 +67,8 @@ def without_new_fields(found: Any, recorded: Any) -> Any:
 
 def check_history(fs: Client) -> None:
     (snapshot,) = fs.snapshots.list()
-    assert fs.read("/history/draft", revision=snapshot.revision) == b"first"
-    assert fs.read("/history/file", revision=fs.stat("/history/file").revision - 1) == b"second"
+    assert fs.read("/history/draft", at=snapshot.revision) == b"first"
+    assert fs.read("/history/file", at=fs.stat("/history/file").revision - 1) == b"second"
     fs.trash.restore("/history/deleted")
     assert fs.read("/history/deleted") == pattern("deleted", 40_000)
 
@@ -117,7 +117,7 @@ def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Call
     for old, data in zip(recorded["versions"], VERSIONS, strict=True):
         version = fs.history.show("/versioned/file", old["version_id"])
         assert version.metadata.items() >= old["metadata"].items()  # a restore adds the former ETag
-        assert fs.read("/versioned/file", revision=version.at) == data
+        assert fs.read("/versioned/file", at=version.at) == data
     assert [one["version_id"] for one in found["markers"]] == [one["version_id"] for one in recorded["markers"]]
     assert fs.stat("/versioned/public").public
     assert fs.buckets.show("versioned").tags == {"team": "a"}

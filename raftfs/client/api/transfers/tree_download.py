@@ -157,7 +157,7 @@ async def download_tree(
             revision = page.revision
             holds.add(top, revision)
     await target.omit_colliding_names(await target.try_each(entries, target.path_of))
-    await target.create_top(client, consistency=consistency, revision=revision)
+    await target.create_top(client, consistency=consistency, at=revision)
     await target.create_directories(entries)
     wanted = [entry for name, entry in entries.items() if not target.is_omitted(name)]
     sizes = {entry.path: entry.size for entry in wanted if entry.type == "file"}
@@ -175,7 +175,7 @@ async def download_tree(
             consistency=consistency,
             omissions=omissions,
         )
-    await target.download_links(client, links, consistency=consistency, revision=revision)
+    await target.download_links(client, links, consistency=consistency, at=revision)
     await target.remove_abandoned_downloads(entries)
     omissions.raise_unless_reported()
     fetched = [size for path, size in sizes.items() if path not in omissions.errors]

@@ -35,7 +35,7 @@ async def _download_link(context: RunContext, applier: LocalChangeApplier, name:
     plan = context.plan
     entry = plan.remote_files[name]
     try:
-        target = await fetch_link_target(context.client, entry.path, entry.size, revision=plan.record.revision)
+        target = await fetch_link_target(context.client, entry.path, entry.size, at=plan.record.revision)
     except (Forbidden, *FILE_READ_ERRORS) as error:
         plan.here.missed[name] = error
     else:

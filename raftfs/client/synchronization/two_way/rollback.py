@@ -143,6 +143,6 @@ class SyncRecordValidator:
                 return True
         hashed = blake3()
         for start in range(0, entry.size, limits.CHUNK_BYTES):
-            data = await self._client.read(entry.path, start=start, stop=start + limits.CHUNK_BYTES, revision=revision)
+            data = await self._client.read(entry.path, start=start, stop=start + limits.CHUNK_BYTES, at=revision)
             await to_thread(hashed.update, data)
         return hashed.hexdigest() == known.digest

@@ -127,7 +127,7 @@ class ChunkSaver:
 
         async def read_alone(part: _MissingChunk) -> None:
             file = part.file
-            data = await self._client.read(file.path, start=part.offset, stop=part.stop, revision=file.revision)
+            data = await self._client.read(file.path, start=part.offset, stop=part.stop, at=file.revision)
             found[part.digest] = data
 
         await for_each(_split_for_urls([one for one in batch if one.digest not in found]), read_together, concurrency)

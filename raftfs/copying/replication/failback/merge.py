@@ -318,11 +318,11 @@ class FailbackMerge:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
     async def _copy_lock(self, old_path: str, path: str, revision: FileRevision) -> None:
-        lock = (await self._reader.source.stat(old_path, revision=self._old_tree.revision)).object_lock
+        lock = (await self._reader.source.stat(old_path, at=self._old_tree.revision)).object_lock
         if lock is None:
             return
         try:
-            present = (await self._promoted.stat(path, revision=StoreRevision(revision))).object_lock
+            present = (await self._promoted.stat(path, at=StoreRevision(revision))).object_lock
             await add_protection(self._promoted, path, revision, present, lock)
         except (InvalidRequest, NotFound, ObjectLocked, UpgradeUnfinished) as error:
             log.warning("%s is merged without its object lock: %s", path, error.detail)

@@ -59,7 +59,7 @@ async def is_same_ignoring_chunking(new: TreeEntry, tree: RemoteTree, theirs: Tr
         return False  # the boundaries are equal, so the digests differ
     for chunk in chunks_with_offsets(new.chunks):
         stop = chunk.start + chunk.length
-        data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, revision=tree.revision)
+        data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, at=tree.revision)
         if blake3(data).hexdigest() != chunk.digest:
             return False
     return True

@@ -55,7 +55,7 @@ class SourceReader(NamedTuple):
             if unreadable:
                 await self._probe_chunk(path, revision, chunk)
             await self.limiter.wait(chunk.length)
-            data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, revision=revision)
+            data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, at=revision)
         except ChunkUnavailable:
             if len(unreadable) < UNREADABLE_CHUNKS_MAX:
                 unreadable.add(chunk.digest)
@@ -80,7 +80,7 @@ class SourceReader(NamedTuple):
         try:
             with suppress(DeadlineExceeded):
                 await self.source.read(
-                    path, start=chunk.start, stop=chunk.start + 1, revision=revision, timeout=_PROBE_TIMEOUT_S
+                    path, start=chunk.start, stop=chunk.start + 1, at=revision, timeout=_PROBE_TIMEOUT_S
                 )
         except Unavailable as error:
             if isinstance(error, ChunkUnavailable):
@@ -144,7 +144,7 @@ async def upload_missing_chunks(
         assert new is not None
         parts: list[Slice | Held] = []
         if reader.source is target.client:
-            parts.append(Slice(new.path, revision=revision))
+            parts.append(Slice(new.path, at=revision))
         elif new.size <= limits.INLINE_BYTES_MAX:
             small.append(len(contents))
         else:
@@ -205,9 +205,9 @@ def _plan_reuse_and_transfer(
                 else:
                     parts.append([chunk])
             elif isinstance(last, Slice) and last.offset + (last.length or 0) == at:
-                parts[-1] = Slice(new.path, last.offset, at + chunk.length - last.offset, revision)
+                parts[-1] = Slice(new.path, last.offset, at + chunk.length - last.offset, at=revision)
             else:
-                parts.append(Slice(new.path, at, chunk.length, revision))
+                parts.append(Slice(new.path, at, chunk.length, at=revision))
         if len(parts) <= _RUNS_MAX:  # otherwise transfer the whole file, in long runs
             break
     return parts

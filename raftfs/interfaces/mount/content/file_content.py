@@ -264,7 +264,7 @@ class FileContent:
         for path, revision in list(self._open_version.holds):
             if revision > pruned.revision:
                 with suppress(Pruned, Forbidden, *_NO_FILE_ERRORS):
-                    entry = await self._store.stat(path, revision=revision)
+                    entry = await self._store.stat(path, at=revision)
                     if _has_same_content(pruned.entry, entry):
                         return EntryAtRevision(entry, revision)
         return None

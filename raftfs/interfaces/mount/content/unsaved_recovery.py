@@ -304,7 +304,7 @@ class _Copy:
         assert base is not None
         for revision in (await self._client.revision(), base.observed_at):
             with suppress(Pruned, NotFound, NotADirectory):
-                if Contents.of(await self._client.stat(base.path, revision=revision)) == base.contents:
+                if Contents.of(await self._client.stat(base.path, at=revision)) == base.contents:
                     return revision
         raise _CannotSave(f"The history no longer has the version that it changes. {self._manual_recovery()}")
 
@@ -320,7 +320,7 @@ class _Copy:
     def _parts(self, base_path: str, revision: StoreRevision | None) -> list[Part]:
         by_offset: dict[int, Part] = {}
         for unchanged in self._changes.unchanged:
-            by_offset[unchanged.start] = Slice(base_path, unchanged.start, unchanged.size, revision)
+            by_offset[unchanged.start] = Slice(base_path, unchanged.start, unchanged.size, at=revision)
         for changed in self._changed_ranges():
             by_offset[changed.start] = _RangeBody(self._data, changed)
         return [by_offset[offset] for offset in sorted(by_offset)] or [b""]

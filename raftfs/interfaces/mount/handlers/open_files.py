@@ -358,7 +358,7 @@ class OpenFiles:
         if not can_copy or source.is_dirty or length < limits.CHUNK_BYTES:
             raise FuseError(errno.EOPNOTSUPP)
         await self._prepare_to_modify_file(node, offset + length)
-        part = Slice(source.entry.path, start, length, source.observed.revision)
+        part = Slice(source.entry.path, start, length, at=source.observed.revision)
         await self._ensure_content(node).insert_remote(offset, length, part)
         return abi.WRITE_OUT.pack(length, 0)
 

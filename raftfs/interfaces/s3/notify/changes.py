@@ -74,7 +74,7 @@ async def object_changes(
         yield ObjectChange(changed.path, True)
     elif changed.kind == "file":
         try:
-            entry = await store.stat(changed.path, revision=after)
+            entry = await store.stat(changed.path, at=after)
         except errors.Pruned, errors.NotFound:  # the version has since been deleted
             entry = None
         yield ObjectChange(changed.path, False, changed.size, entry)
@@ -90,7 +90,7 @@ async def _objects_at_revision(
 ) -> AsyncIterator[Entry]:
     """Yield the objects in a directory at a past revision, sorted by ``sort_key``."""
     try:
-        top = await store.stat(changed.path.removesuffix("/") or "/", revision=revision)
+        top = await store.stat(changed.path.removesuffix("/") or "/", at=revision)
     except errors.NotFound, errors.NotADirectory:
         return
     if top.type != "directory":

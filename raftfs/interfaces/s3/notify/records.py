@@ -95,7 +95,7 @@ class WebhookMessageBuilder:
         """Return a bucket's configuration at a revision, or its current one if that revision has been pruned."""
         try:
             try:
-                entry = await self._store.stat(f"/{name}", revision=revision)
+                entry = await self._store.stat(f"/{name}", at=revision)
             except errors.Pruned:
                 log.warning(
                     "the notification rules of bucket %s at revision %d are no longer in the history; "

@@ -51,6 +51,7 @@ from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.entries import with_unambiguous_revision
 from raftfs.server.state.reads.history import (
     fill_version_ids,
     find_version_by_id,
@@ -145,6 +146,8 @@ class HistoryRoutes(RouteGroup):
                 notices["pruned_histories"] = [one._asdict() for one in pruned]
             with suppress(MalformedSetting):  # the history stays readable, with the IDs that are stored
                 reader.run_query(fill_version_ids, page[0], page[1])
+            if removed or not recursive:  # people pass these revisions to other commands
+                page[0][:] = [reader.run_query(with_unambiguous_revision, one) for one in page[0]]
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
             authors.load(reader, revisions + [one.revision for one in page[1]])
             locks[:] = [self.service.files.object_lock(reader, one.stat) for one in page[0]]

@@ -16,6 +16,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
 from raftfs.server.state import DefaultRetention, LockedVersion, ObjectLockConfiguration, Reader
 from raftfs.server.state.commands import ConfigureObjectLock, SetLegalHold, SetRetention
+from raftfs.server.state.reads.entries import with_unambiguous_revision
 from raftfs.server.state.reads.history import read_locked_versions
 from raftfs.server.state.version_tables.locked_versions import (
     find_object_lock_configuration,
@@ -85,6 +86,7 @@ class ObjectLockRoutes(RouteGroup):
 
         def read(reader: Reader) -> Response:
             found, next_cursor = reader.run_query(read_locked_versions, path, limit=limit, cursor=cursor)
+            found = [reader.run_query(with_unambiguous_revision, one) for one in found]
             return json_response({"versions": list(map(_locked_version_json, found)), "next": next_cursor})
 
         return (await self.service.files.query(path, parse_read_options(request), read, needed="list,get-retention"))[0]

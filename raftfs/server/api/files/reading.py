@@ -45,7 +45,7 @@ from raftfs.server.api.protocol.conditions import should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
 from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_RESPONSE_HEADERS, object_lock_headers
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import parse_read_options
+from raftfs.server.api.protocol.options import parse_lookup_options, parse_read_options
 from raftfs.server.api.protocol.parameters import (
     CURSOR,
     FLAG_SCHEMA,
@@ -120,6 +120,12 @@ _HOLD: Final = Parameter(
 _VERSION_ID: Final = Parameter(
     "version_id", "Read the version of a file in a bucket that has this ID. It excludes `revision` and `hold`."
 )
+_UNAMBIGUOUS: Final = Parameter(
+    "unambiguous",
+    "Fail with `conflict` if `revision` is the revision of a file that was moved to this path later, and another file "
+    "was there at that time. Set it if `revision` may be a file's own revision, as in its ETag.",
+    FLAG_SCHEMA,
+)
 _UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", PATH_SCHEMA, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
@@ -132,7 +138,7 @@ class ReadRoutes(RouteGroup):
     @operation(
         "GET /v1/files/{path}",
         "Read a file.",
-        query=(*READ_QUERY, PUBLIC, FORWARD, _VERSION_ID),
+        query=(*READ_QUERY, PUBLIC, FORWARD, _VERSION_ID, _UNAMBIGUOUS),
         headers=(*READ_CONDITIONS, *_RANGE_HEADERS),
         responses={
             200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
@@ -145,10 +151,11 @@ class ReadRoutes(RouteGroup):
             errors.PreconditionFailed,
             errors.RangeNotSatisfiable,
             errors.ChunkUnavailable,
+            errors.Conflict,
         ),
     )
     async def get_file(self, request: Request) -> Response:
-        read, path = parse_read_options(request), normalize(request.path)
+        read, path = parse_lookup_options(request), normalize(request.path)
         if (version_id := _parse_version_id(request.query)) is not None:
             return file_response(await self.service.files.open_version(path, version_id, read), request)
         with suppress(NotCached):  # then the sender learns it after the lookup, which has a deadline
@@ -176,7 +183,7 @@ class ReadRoutes(RouteGroup):
     @operation(
         "HEAD /v1/files/{path}",
         "Get the attributes and metadata of a file or directory.",
-        query=(*READ_QUERY, PUBLIC, FORWARD, _HOLD, _VERSION_ID),
+        query=(*READ_QUERY, PUBLIC, FORWARD, _HOLD, _VERSION_ID, _UNAMBIGUOUS),
         headers=(*READ_CONDITIONS, WANTS_AUTHORS_HEADER),
         responses={
             200: ResponseSpec("The file or directory exists.", headers=(*_FILE_HEADERS, AUTHOR_HEADER)),
@@ -185,7 +192,7 @@ class ReadRoutes(RouteGroup):
         raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed, errors.Conflict),
     )
     async def head_file(self, request: Request) -> Response:
-        read = parse_read_options(request)
+        read = parse_lookup_options(request)
         if (version_id := _parse_version_id(request.query)) is None:
             stat, info = await self.service.files.stat(request.path, read)
         else:

@@ -435,7 +435,8 @@ def _parse_compose_parts(body: shapes.ComposeRequest) -> list[ComposePart]:
 def _parse_compose_part(body: shapes.FilePart) -> ComposePart:
     if body.path is not None:
         version = msgspec.UNSET if body.version is None else body.version
-        return Slice(normalize(body.path), body.offset, body.length, body.revision, version)
+        unambiguous = body.unambiguous or msgspec.UNSET
+        return Slice(normalize(body.path), body.offset, body.length, body.revision, version, unambiguous)
     if body.upload is not None:
         return StagedUpload(_check_upload_name(body.upload))
     return body.data if body.text is None else body.text.encode()  # type: ignore[return-value]  # one is set

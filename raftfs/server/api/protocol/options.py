@@ -1,5 +1,7 @@
 """Parses query parameters and headers into read and write options. Invalid values raise InvalidRequest."""
 
+from msgspec.structs import replace
+
 from raftfs.common.http import Request, header_names
 from raftfs.common.http.request import QueryParameters, decode_path, is_digits
 from raftfs.common.paths import normalize
@@ -20,6 +22,12 @@ def parse_read_options(request: Request) -> ReadOptions:
     if consistency == "stale":  # a linearizable read meets any bound, but this one would not
         consistency = "bounded"
     return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
+
+
+def parse_lookup_options(request: Request) -> ReadOptions:
+    """Like ``parse_read_options``, for a route that also has the parameter ``unambiguous``."""
+    read = parse_read_options(request)
+    return replace(read, unambiguous=True) if request.query.get("unambiguous") else read
 
 
 def parse_upload_options(query: QueryParameters) -> tuple[str | None, int]:

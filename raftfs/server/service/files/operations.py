@@ -63,7 +63,7 @@ from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
 from raftfs.server.state.reads.connection import ReadConnection
-from raftfs.server.state.reads.entries import open_version, read_object_lock, stat_path
+from raftfs.server.state.reads.entries import open_version, read_object_lock, require_unambiguous, stat_path
 from raftfs.server.state.reads.exports import export_histories, export_selected, export_subtree
 from raftfs.server.state.reads.history import find_version_by_id
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
@@ -292,6 +292,8 @@ class Files:
                 raise NotFound(f"{path} does not exist")
             if read.revision is not None and not only_directory:
                 require_version_access(self._reader, stat, for_earlier_version)
+                if read.unambiguous:
+                    self._reader.run_query(require_unambiguous, path, read.revision)
             info = self.with_object_lock(info, stat)
         return found, info
 

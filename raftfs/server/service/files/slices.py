@@ -1,5 +1,7 @@
 """Slices: references to byte ranges of stored files, and the check that each selects the intended version."""
 
+from typing import Literal
+
 import msgspec
 
 from raftfs.common.revisions import FileRevision, StoreRevision
@@ -7,7 +9,7 @@ from raftfs.errors import NotFound, Pruned
 from raftfs.models.transactions import wrong_version_error
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion
-from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.entries import open_version, require_unambiguous, stat_path
 
 
 class Slice(msgspec.Struct, frozen=True):
@@ -20,13 +22,16 @@ class Slice(msgspec.Struct, frozen=True):
     length: int | None = None
     revision: StoreRevision | None = None
     version: FileRevision | msgspec.UnsetType = msgspec.UNSET
+    unambiguous: Literal[True] | msgspec.UnsetType = msgspec.UNSET  # see ``require_unambiguous``
 
 
 def open_slice(reader: Reader, part: Slice) -> FileVersion:
     """Return the version that a slice selects. Raises NotFound, IsADirectory, Pruned, and Conflict if the slice names
-    another version."""
+    another version or its revision is ambiguous."""
     try:
         found = reader.run_query(open_version, part.path, part.revision)
+        if part.unambiguous is True and part.revision is not None:
+            reader.run_query(require_unambiguous, part.path, part.revision)
     except Pruned:
         # A multipart copy can outlast the history. That does no harm while the path still has the named version.
         current = reader.run_query(stat_path, part.path)

@@ -1,8 +1,15 @@
 """Lookups of one file or directory."""
 
+import json
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
-from raftfs.errors import IsADirectory, NotADirectory, NotFound, Pruned
+from raftfs.errors import Conflict, IsADirectory, NotADirectory, NotFound, Pruned
 from raftfs.server.state.commands import (
     FileVersion,
     Stat,
@@ -11,10 +18,12 @@ from raftfs.server.state.object_lock_records import ObjectLock
 from raftfs.server.state.queries.listing import (
     TreeView,
 )
+from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.storage.packs import (
     CorruptContent,
 )
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_times import names_revision, with_names_changed
 from raftfs.server.state.tables.namespace import VersionRow
@@ -22,9 +31,30 @@ from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.kept_versions import (
     find_imported_version_at,
 )
-from raftfs.server.state.version_tables.locked_versions import rows_of_data, supports_object_lock
+from raftfs.server.state.version_tables.locked_versions import LockedVersion, rows_of_data, supports_object_lock
 from raftfs.server.state.version_tables.read_holds import find_held_version
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
+
+_EARLIER_REVISIONS_MAX: Final = 16  # each further one is ambiguous only if it was saved to the same path
+
+_ARRIVAL_SQL: Final = f"""
+    WITH RECURSIVE named (depth, inode, since, until) AS (
+        SELECT 0, {ROOT_INODE}, :at, {INTEGER_MAX}
+        UNION ALL
+        SELECT depth + 1, d.inode, max(since, d.rev_from), until FROM named n CROSS JOIN dirent d
+        WHERE d.parent = n.inode AND d.name = json_extract(:names, '$[' || depth || ']') AND d.rev_from < until
+        UNION ALL
+        SELECT depth + 1, d.inode, max(since, d.rev_from), min(until, d.rev_to) FROM named n CROSS JOIN dirent_past d
+        WHERE d.parent = n.inode AND d.name = json_extract(:names, '$[' || depth || ']') AND d.rev_from < until
+        AND d.rev_to > since)
+    SELECT min(since) FROM named n WHERE depth = json_array_length(:names) AND inode != :inode AND since > :at
+    AND EXISTS (
+        SELECT 1 FROM version WHERE inode = n.inode AND rev_from = :at AND content != coalesce(:content, -1)
+        UNION ALL
+        SELECT 1 FROM version_past WHERE inode = n.inode AND rev_from = :at AND content != coalesce(:content, -1)
+        AND rev_to > n.since)"""
+"""``named`` has each inode that a prefix of the path has led to since ``:at``, and the revisions during which it did.
+The content of a directory is NULL, so only files match."""
 
 
 def stat_path(db: ReadConnection, path: str, revision: StoreRevision | None = None) -> Stat | None:
@@ -52,6 +82,54 @@ def open_version(db: ReadConnection, path: str, revision: StoreRevision | None =
         first = None
     data = None if first is None or len(first) < found.size else first[: found.size]
     return FileVersion(_to_stat(db, path, found, revision), found.content, data)
+
+
+def require_unambiguous(db: ReadConnection, path: str, revision: StoreRevision) -> None:
+    """Raise Conflict if ``revision`` is also the revision of another file at the path.
+
+    A rename keeps a file's revision. After an atomic save, that number thus names the new file, but as a point in
+    time the old one. Only the caller knows which it means.
+    """
+    found = _find(db, path, revision)
+    arrival = None if found is None else _find_arrival_of_other_file(db, path, revision, found)
+    if arrival is not None:
+        raise Conflict(
+            f"revision {revision} is ambiguous: it is the revision of the file that was moved to {path} later. Use "
+            f"at={arrival} (--at revision:{arrival}) for that file, or at={revision} for the one that was there before",
+            outcome="not_applied",
+        )
+
+
+def with_unambiguous_revision[Version: (PastVersion, LockedVersion)](db: ReadConnection, version: Version) -> Version:
+    """Move the ``at`` of a replaced file back to a revision that ``require_unambiguous`` accepts, if there is one.
+    Before an atomic save, the last revision at which the old file is readable is the new file's own."""
+    stat = version.stat
+    if version.until is None or version.at <= version.since or stat.is_directory:
+        return version
+    earliest = max(version.since, version.at - _EARLIER_REVISIONS_MAX)
+    with suppress(Pruned):
+        for revision in range(version.at, earliest - 1, -1):
+            found = _find(db, stat.path, revision)
+            if found is None or (found.inode, found.rev_from) != (stat.inode, stat.revision):
+                break
+            if _find_arrival_of_other_file(db, stat.path, revision, found) is None:
+                return replace(version, at=revision)
+    return version
+
+
+def _find_arrival_of_other_file(
+    db: ReadConnection, path: str, revision: StoreRevision, found: VersionRow
+) -> int | None:
+    """Return the revision at which a file version that was written elsewhere at ``revision`` came to the path, or
+    None. ``found`` is the entry that the path had at ``revision``."""
+    arguments = {
+        "names": json.dumps(paths.components(path)),
+        "at": revision,
+        "inode": found.inode,
+        "content": found.content if found.rev_from == revision else None,  # an imported version has no inode
+    }
+    arrival: int | None = db.execute(_ARRIVAL_SQL, arguments).fetchone()[0]
+    return arrival
 
 
 def _to_stat(db: ReadConnection, path: str, found: VersionRow, revision: StoreRevision | None) -> Stat:

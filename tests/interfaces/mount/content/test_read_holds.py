@@ -40,7 +40,7 @@ def mount(fs: Client, tmp_path: Path) -> Iterator[Path]:
 
 def is_pruned(fs: Client, path: str, revision: StoreRevision) -> bool:
     try:
-        fs.read(path, revision=revision)
+        fs.read(path, at=revision)
     except errors.Pruned:
         return True
     return False

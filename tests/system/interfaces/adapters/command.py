@@ -96,4 +96,6 @@ class Command:
 
 
 def _revision_option(revision: int | None) -> list[str]:
-    return [] if revision is None else ["--revision", str(revision)]
+    if revision is None:
+        return []
+    return ["--revision", str(revision)] if IS_OLDER_RELEASE else ["--at", f"revision:{revision}"]

@@ -1,11 +1,12 @@
 """The Python library."""
 
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 import raftfs
 from raftfs import Client, Slice
 from raftfs.errors import NotFound
+from tests.system.interfaces.deployment import IS_OLDER_RELEASE
 from tests.system.interfaces.model import BucketSettings
 
 
@@ -20,7 +21,7 @@ class Library:
 
     def read(self, path: str, revision: int | None = None) -> bytes | None:
         try:
-            return self.fs.read(self.absolute(path), revision=revision)
+            return self.fs.read(self.absolute(path), **_point_in_time(revision))
         except NotFound:
             return None
 
@@ -79,8 +80,12 @@ class Library:
         self.fs.remove(self.absolute(path), recursive=True)
 
     def undelete(self, path: str, revision: int | None = None) -> None:
-        self.fs.trash.restore(self.absolute(path), revision=revision, replace=revision is not None)
+        self.fs.trash.restore(self.absolute(path), replace=revision is not None, **_point_in_time(revision))
 
     def restore(self, revision: int) -> bool:
         """Return whether all paths were restored."""
         return not self.fs.snapshots.restore(self.root, revision=revision).failed
+
+
+def _point_in_time(revision: int | None) -> dict[str, Any]:
+    return {"revision" if IS_OLDER_RELEASE else "at": revision}
