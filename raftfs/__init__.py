@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from raftfs import errors
-from raftfs.compatibility.client_only import ServerPackageGuard, explain_import_error
+from raftfs.common.client_only import ServerPackageGuard, explain_import_error
 lazy from raftfs import client as client
 lazy from raftfs import limits as limits
 lazy from raftfs import models as models

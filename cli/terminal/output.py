@@ -16,9 +16,9 @@ import typer
 lazy from pydantic import BaseModel, ValidationError
 
 from raftfs.client.environment import ENDPOINT_DEFAULT
+from raftfs.common.client_only import explain_import_error
 from raftfs.common.wording import describe_decode_error
 from raftfs.common.wording import human_bytes as human_bytes
-from raftfs.compatibility.client_only import explain_import_error
 from raftfs.errors import ConfigError, NotTrusted, RaftfsError, Unauthorized, Unavailable
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable

@@ -12,7 +12,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 class ClientFiles(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         repository = Path(self.root).parents[1]
-        left_out = runpy.run_path(str(repository / "raftfs/compatibility/client_only.py"))["SERVER_PACKAGES"]
+        left_out = runpy.run_path(str(repository / "raftfs/common/client_only.py"))["SERVER_PACKAGES"]
         included = build_data["force_include"]
         included[str(repository / "cli")] = "raftfs_cli"
         for file in (repository / "raftfs").rglob("*"):

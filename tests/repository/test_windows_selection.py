@@ -1,6 +1,6 @@
 """A test that imports the server stops the whole run under Wine, which CI does not include."""
 
-from raftfs.compatibility.client_only import SERVER_LIBRARIES
+from raftfs.common.client_only import SERVER_LIBRARIES
 from tests.repository.collection import collect
 from tests.windows.selection import TEST_PATHS
 

@@ -54,7 +54,7 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     ("server/state/commands/__init__.py", "import Stat as Stat\n", "import Stamp as Stamp, Stat as Stat\n"),
     (
-        "server/state/formats.py",
+        "server/upgrade/migrations.py",
         "tuple[str, ...]]] = {",
         f'tuple[str, ...]]] = {{{NEXT_FORMAT}: ("CREATE TABLE stamp (path TEXT, time_ms INTEGER)",),',
     ),

@@ -181,5 +181,5 @@ def test_unused_plugin_imports_almost_nothing() -> None:
     """Only the errors and the import hooks of raftfs are imported, and none of its dependencies."""
     script = f"import pytest\n{PRINT_IMPORTS}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    hooks = ["raftfs.compatibility", "raftfs.compatibility.client_only"]
+    hooks = ["raftfs.common", "raftfs.common.client_only"]
     assert done.stdout == f"{['raftfs', *hooks, 'raftfs.errors']}\n"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import raftfs
-from raftfs.compatibility.client_only import SERVER_PACKAGES
+from raftfs.common.client_only import SERVER_PACKAGES
 from raftfs.testing import LocalCluster
 from tests.support import releases
 from tests.support.repository import ROOT, import_contracts
@@ -18,7 +18,7 @@ from tests.system.install.clean_environment import CLEAN_ENV, run
 
 APPLICATION = """
 import importlib.util, raftfs
-from raftfs.compatibility.client_only import SERVER_LIBRARIES
+from raftfs.common.client_only import SERVER_LIBRARIES
 
 assert not [name for name in SERVER_LIBRARIES if importlib.util.find_spec(name)]
 large = bytes(range(256)) * 40_000
@@ -32,7 +32,7 @@ with raftfs.connect() as fs:
 
 IMPORT_EVERYTHING = """
 import importlib, pkgutil, raftfs, raftfs_cli
-from raftfs.compatibility.client_only import SERVER_PACKAGES
+from raftfs.common.client_only import SERVER_PACKAGES
 
 for package in (raftfs, raftfs_cli):
     for module in pkgutil.walk_packages(package.__path__, package.__name__ + "."):

@@ -22,8 +22,8 @@ from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.cluster.disk_status import DiskKind, DiskStatus, list_separate_disks
 from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
-from raftfs.server.service.cluster.format_gate import FormatGate
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.format_gate import FormatGate
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
 from raftfs.server.service.placement.witness import report_witness

@@ -24,7 +24,6 @@ from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, StorageFull
 from raftfs.limits import STATE_READER_CACHE_BYTES, STATE_STARTUP_PAGES, STATE_WAL_BYTES
-from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.packs import (
@@ -49,6 +48,7 @@ from raftfs.server.state.storage.read_hooks import (
     record_opened_files,
 )
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
+from raftfs.server.upgrade.migrations import SCHEMA_MIGRATIONS
 
 log = logging.getLogger(__name__)
 
