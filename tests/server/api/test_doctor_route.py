@@ -63,7 +63,7 @@ class FailingQueries:
 
 @pytest.mark.parametrize(
     ("error", "is_reported"),
-    [(errors.Overloaded("busy"), True), (errors.Forbidden("denied"), False), (errors.NoSuchRoute("too old"), False)],
+    [(errors.Overloaded("busy"), True), (errors.Forbidden("denied"), False)],
 )
 async def test_failed_check_does_not_pass_for_a_healthy_result(
     cluster: InProcessCluster, error: errors.RaftfsError, is_reported: bool

@@ -217,7 +217,7 @@ class Cluster[C](Namespace[C]):
             witness=witness,
             number=number,
         )
-        return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout))
+        return await self._fetch(json_request("POST", "/v1/cluster/placement", body, timeout), PlacementReport)
 
     @call
     async def placement(

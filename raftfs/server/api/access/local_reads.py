@@ -22,8 +22,6 @@ from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, pro
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state.commands import Grant, ReadHold
 
-LOCAL_READ_REVISIONS_MAX: Final = 128  # in the heartbeat of a gateway before release 0.6
-
 _MEDIA_TYPE: Final = "application/msgpack"
 _INTERNAL: Final = "For S3 gateways of the same release; it may change in any release."
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
@@ -103,8 +101,8 @@ class LocalReadRoutes(RouteGroup):
         query=(
             Parameter("results", "`RESULT-COUNT` for the reads since the last heartbeat, joined with dots."),
             Parameter("bytes", "The size of those that were local.", int_schema(default=0)),
-            Parameter("revisions", "The revisions that are being downloaded, joined with dots."),
-            Parameter("path", "The file that is being downloaded at those revisions. By default, any file."),
+            Parameter("revisions", "The revision that is being downloaded."),
+            Parameter("path", "The file that is being downloaded at that revision."),
             Parameter("keys", "The SHA-256 digest of the token that downloads it."),
         ),
         responses={204: ResponseSpec("The report was recorded.")},
@@ -112,7 +110,7 @@ class LocalReadRoutes(RouteGroup):
     async def heartbeat(self, request: Request) -> Response:
         totals = self.service.local_read_counts
         results = _parse_list(request, "results", _RESULT, 2 * len(totals))
-        revisions = _parse_list(request, "revisions", _REVISION, LOCAL_READ_REVISIONS_MAX)
+        revisions = _parse_list(request, "revisions", _REVISION, 1)
         path = paths.normalize(request.query.get("path") or paths.ROOT)
         caller = current_caller()
         for key in _parse_list(request, "keys", _DIGEST, 1):

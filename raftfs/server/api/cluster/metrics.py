@@ -70,8 +70,8 @@ class NodeMetrics(Collector):
 
 def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     node, leader, applied = status.node, status.leader, status.applied_index
-    assert node is not None, "only older nodes leave it out"
-    assert applied is not None, "only older nodes leave it out"
+    assert node is not None
+    assert applied is not None
     lag = next((member.lag for member in status.members if member.id == node.id), None) or 0
     for name, text, value in (
         ("raft_term", "Current Raft term", status.term),

@@ -95,7 +95,7 @@ class PeerContentExchange:
         try:
             raw = await self._transport.request(peer, "content.get", request, timeout_s=REPAIR_FETCH_S_MAX)
             return peer, _decode_response(raw)
-        except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest if the peer's release is too old
+        except (RaftfsError, *UNDECODABLE) as error:
             _log.debug("%s did not send the requested file contents: %s", peer, error)
             return peer, _ContentResponse({}, set())
 
