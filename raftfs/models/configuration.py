@@ -288,8 +288,8 @@ class Counters(_Record):
 
 class Configuration(_Record):
     """A cluster's configuration, or a part of it. A null section is not described, whereas an empty one says that there
-    is nothing. ``incomplete``: the sections that lack records which could not be read. ``is_legacy``: it was read
-    through the ordinary routes, which show less, as from a cluster before data format 6."""
+    is nothing. ``incomplete``: the sections that lack records which could not be read. ``is_partial``: it was read
+    through the ordinary routes, which show less, because the caller lacks ``reader:/``."""
 
     settings: dict[str, int] | None = None
     cors_origins: list[str] | None = None
@@ -306,7 +306,7 @@ class Configuration(_Record):
     quotas: list[QuotaRecord] | None = None
     counters: Counters | None = None
     incomplete: list[Section] = Field(default_factory=list)
-    is_legacy: bool = False
+    is_partial: bool = False
 
 
 class ConfigurationPage(_Response):

@@ -80,7 +80,7 @@ def _fits_into_url(path: str) -> bool:
 
 
 async def read_latest_cursor(client: AsyncClient) -> str:
-    """Return the position behind the latest change without an event. Raises NoSuchRoute, UpgradeUnfinished."""
+    """Return the position behind the latest change without an event."""
     return (await _fetch_page(client, {})).cursor
 
 

@@ -10,6 +10,7 @@ from typing import IO, cast
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.argument_types import check_local_path, local_path, wrong_type
+from raftfs.client.format_check import require_served_format
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
@@ -61,6 +62,7 @@ async def create(
     directory = local_backup_path(directory)
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
+    await require_served_format(client)
     cluster_id = (await client.admin.cluster.status()).cluster_id
     target = await open_in_thread(BackupDirectory.open_or_create, directory, cluster_id)
     with closing(target), closing(await open_in_thread(BundledChunkCatalog, target)) as catalog:
@@ -71,8 +73,7 @@ async def create(
             run = BackupRun(client, target, catalog, file, options)
             done = await run.run(cluster_id, earlier)
             await run_in_thread(target.finish, file, done.backup.name)
-        if run.can_serve_as_base:  # an earlier release would report the seal as an unexpected file
-            await run_in_thread(target.seal, done.backup.name)
+        await run_in_thread(target.seal, done.backup.name)
     await report_backup(client, done.backup, directory, started_s, defer_report)
     return done
 
@@ -104,6 +105,7 @@ async def create_tar(
 
 
 async def _write_tar(client: AsyncClient, stream: IO[bytes], where: str, options: BackupOptions) -> Created:
+    await require_served_format(client)
     cluster_id = (await client.admin.cluster.status()).cluster_id
     target = await open_in_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundledChunkCatalog()) as catalog:

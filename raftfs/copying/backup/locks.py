@@ -1,15 +1,12 @@
 """Reads the object locks of one cluster and applies them to another, for backups and replication. Applying a lock
 never weakens the protection that a version already has."""
 
-import sqlite3
 import time
 from collections.abc import AsyncGenerator
-from contextlib import suppress
 from typing import Final
 
 from raftfs.client import AsyncClient
-from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import NotADirectory, NotFound
+from raftfs.common.revisions import FileRevision
 from raftfs.models import ObjectLock
 from raftfs.models.object_lock import LockedVersion
 
@@ -56,36 +53,3 @@ async def add_protection(
         await client.admin.retention.set(
             path, missing.mode, missing.retain_until_ms, revision=revision, bypass_governance=changes_mode
         )
-
-
-class ObjectLockIndex:
-    """The locks of a cluster's versions, in a temporary database that spills to disk: the tree is exported in another
-    order than the locks are listed. Thread-safe."""
-
-    def __init__(self) -> None:
-        self._db = sqlite3.connect("", check_same_thread=False)
-        self._db.execute("CREATE TABLE lock (path TEXT, revision INTEGER, json TEXT, PRIMARY KEY (path, revision))")
-        self.count = 0
-
-    async def load(self, client: AsyncClient, directory: str, revision: StoreRevision) -> None:
-        """Add the locks below a directory, for the versions that existed at ``revision``."""
-        async for version in iter_locked_versions(client, directory):
-            if version.revision <= revision:
-                self._add(version.path, version.revision, version.object_lock)
-                continue
-            with suppress(NotFound, NotADirectory):  # perhaps only the file's metadata has changed since
-                earlier = await client.stat(version.path, at=revision)
-                if earlier.object_lock is not None:
-                    self._add(earlier.path, earlier.revision, earlier.object_lock)
-
-    def _add(self, path: str, revision: FileRevision, lock: ObjectLock) -> None:
-        row = (path, revision, lock.model_dump_json())
-        self.count += self._db.execute("INSERT OR IGNORE INTO lock VALUES (?, ?, ?)", row).rowcount
-
-    def find(self, path: str, revision: FileRevision) -> ObjectLock | None:
-        query = "SELECT json FROM lock WHERE path = ? AND revision = ?"
-        row = self._db.execute(query, (path, revision)).fetchone() if self.count else None
-        return None if row is None else ObjectLock.model_validate_json(row[0])
-
-    def close(self) -> None:
-        self._db.close()

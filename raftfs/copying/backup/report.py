@@ -16,7 +16,6 @@ import msgspec
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.argument_types import local_path
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
@@ -65,8 +64,6 @@ async def report_backup(
         return
     try:
         await _send(client, report)
-    except legacy.NO_BACKUP_REPORTS:
-        pass
     except RaftfsError as error:
         log.warning("the backup is complete, but the dashboard may not show it: %s", error.detail)
 

@@ -15,6 +15,7 @@ from typing import Final
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.argument_types import local_path
+from raftfs.client.format_check import require_served_format
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
@@ -24,7 +25,6 @@ from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.sealed_secrets import unseal
 from raftfs.copying.backup.archive.store import Source
 from raftfs.copying.backup.arguments import check_client, check_source
-from raftfs.copying.backup.capabilities import Capabilities, find_capabilities
 from raftfs.copying.backup.restoring.bucket_restore import BucketOptions, BucketRestore
 from raftfs.copying.backup.restoring.cluster_restore import ClusterOptions, ClusterRestore
 from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, omit_sections, restore_access
@@ -32,14 +32,16 @@ from raftfs.copying.backup.restoring.file_restore import Existing
 from raftfs.copying.backup.restoring.path_restore import ONLY_COMPLETE, PathOptions, PathRestore
 from raftfs.copying.backup.result import Restored
 from raftfs.copying.backup.tree_comparison import Root
+from raftfs.copying.portable import permissions
 from raftfs.copying.portable.configuration import NOUNS, select_paths
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.errors import Conflict, InvalidRequest, NotFound, StorageFull
+from raftfs.errors import Conflict, Forbidden, InvalidRequest, NotFound, StorageFull
 from raftfs.models.configuration import Section
 
 log = logging.getLogger(__name__)
 
-_NEEDS_ADMIN: Final = "that requires admin:/ and data format 6"
+_NEEDS_ADMIN: Final = "that requires admin:/"
+_SECRETS_NEED_ADMIN: Final = "restoring secrets requires admin:/"
 _IN_USE: Final = "that requires an empty cluster, and this one has been in use"
 _DIRECTORY_SECTIONS: Final[tuple[Section, ...]] = ("public_shares", "quotas")
 _CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "access_policies", "snapshots")
@@ -58,8 +60,8 @@ async def restore(
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
     """Restore a whole backup into an empty cluster, then verify every file against the backup. Lifecycle rules are
-    paused until ``fs.admin.lifecycle.resume`` is called. Without ``admin:/`` or data format 6, only the current files
-    and the settings of their directories are restored, the rules are disabled instead, and ``identity`` is rejected.
+    paused until ``fs.admin.lifecycle.resume`` is called. Without ``admin:/``, only the current files and the settings
+    of their directories are restored, the rules are disabled instead, and ``identity`` is rejected.
 
     - ``name``: the backup to restore. The default is the newest.
     - ``identity``: a file with the private key that decrypts the tokens, S3 keys and share links.
@@ -98,11 +100,12 @@ async def _restore_everything(
     report: ProgressCallback | None,
 ) -> Restored:
     info = contents.info
-    cluster = await find_capabilities(client)
-    if options.secrets is not None:
-        cluster.require_versions("restoring secrets")
+    await require_served_format(client)
+    is_admin = await permissions.is_admin(client)
+    if options.secrets is not None and not is_admin:
+        raise Forbidden(_SECRETS_NEED_ADMIN, outcome="not_applied")
     complete = ClusterRestore(client, contents, omissions, options)
-    if cluster.takes_versions and await complete.inspect_cluster():
+    if is_admin and await complete.inspect_cluster():
         if options.secrets is None:
             omit_secrets(contents, "they are encrypted; add them with --only-secrets --identity FILE", omissions)
         revision = await complete.run(report)
@@ -117,7 +120,7 @@ async def _restore_everything(
             versions=complete.versions,
             snapshots=complete.snapshots,
         )
-    reason = _IN_USE if cluster.takes_versions else _NEEDS_ADMIN
+    reason = _IN_USE if is_admin else _NEEDS_ADMIN
     if options.secrets is not None:
         raise Conflict(
             "the cluster is not empty: it has files or versions that no complete restore has written. Use a new "
@@ -129,16 +132,16 @@ async def _restore_everything(
     omit_sections(contents.configuration, (*_CLUSTER_SECTIONS, *_DIRECTORY_SECTIONS), reason, omissions)
     omit_secrets(contents, reason, omissions)
     omissions.add("old version", reason, count=info.versions)
-    fallback = PathOptions("refuse", options.object_lock, options.concurrency, is_full=True)
-    return await PathRestore(client, contents, [Root(paths.ROOT, paths.ROOT)], cluster, omissions, fallback).run(report)
+    fallback = PathOptions("refuse", options.object_lock, options.concurrency, is_full=True, is_admin=is_admin)
+    return await PathRestore(client, contents, [Root(paths.ROOT, paths.ROOT)], omissions, fallback).run(report)
 
 
 async def restore_secrets(
     client: AsyncClient, source: Source, identity: StrPath, *, name: str | None = None
 ) -> tuple[str, ...]:
     """Add a backup's tokens, S3 keys, share links and bindings to a cluster, which can be in use, and return notes on
-    what was added and left out. Those that the cluster has under the same name stay. Requires ``admin:/`` and data
-    format 6. Raises NotFound if the backup has no secrets, and InvalidRequest if the identity does not fit."""
+    what was added and left out. Those that the cluster has under the same name stay. Requires ``admin:/``.
+    Raises NotFound if the backup has no secrets, and InvalidRequest if the identity does not fit."""
     check_client(client)
     check_source(source)
     identity = local_path("identity", identity)
@@ -147,7 +150,9 @@ async def restore_secrets(
             raise NotFound(f"backup {contents.info.name} has no secrets, because it was created without a recipient")
         omissions = Omissions()
         secrets = await run_in_thread(unseal, contents.secrets, identity, omissions)
-    (await find_capabilities(client)).require_versions("restoring secrets")
+    await require_served_format(client)
+    if not await permissions.is_admin(client):
+        raise Forbidden(_SECRETS_NEED_ADMIN, outcome="not_applied")
     notes = await restore_access(client, secrets, omissions)
     return (*omissions.lines("not restored: "), *notes)
 
@@ -170,9 +175,8 @@ async def restore_paths(
 
     A bucket (a top-level directory) that the cluster lacks is restored completely, also under another name: with its
     versions, their IDs, times and locks, and its settings, policy, quotas and paused lifecycle rules. That requires
-    ``admin:/`` and data format 6, and no ``snapshot``. It raises Conflict before the first write if the cluster's own
-    configuration would publish or delete the restored data. Of all other paths, the current files are restored as new,
-    private versions.
+    ``admin:/``, and no ``snapshot``. It raises Conflict before the first write if the cluster's own configuration would
+    publish or delete the restored data. Of all other paths, the current files are restored as new, private versions.
 
     - ``existing``: how to handle an existing file that differs from the backup. "refuse" raises AlreadyExists before
       anything is written, "skip" keeps the file, and "replace" overwrites it.
@@ -196,11 +200,12 @@ async def restore_paths(
             raise InvalidRequest(f"{top} is specified twice, either directly or through a parent directory")
     roots = [Root(top, top if to is None else paths.normalize(to)) for top in tops]
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
-        cluster = await find_capabilities(client)
+        await require_served_format(client)
+        is_admin = await permissions.is_admin(client)
         tree = None if snapshot is None else _find_snapshot(contents, snapshot)
         omissions = Omissions()
         complete: dict[Root, BucketRestore] = {}
-        if cluster.takes_versions and tree is None:
+        if is_admin and tree is None:
             bucket_options = BucketOptions(existing, object_lock, history, concurrency)
             for root in roots:
                 bucket = BucketRestore(client, contents, root, omissions, bucket_options)
@@ -213,9 +218,14 @@ async def restore_paths(
 
         if others := [root for root in roots if root not in complete]:
             options = PathOptions(
-                existing, object_lock, concurrency, snapshot_revision=tree, before_writing=restore_buckets
+                existing,
+                object_lock,
+                concurrency,
+                is_admin=is_admin,
+                snapshot_revision=tree,
+                before_writing=restore_buckets,
             )
-            done = await _restore_current_files(client, contents, others, cluster, options, report)
+            done = await _restore_current_files(client, contents, others, options, report)
         else:
             await restore_buckets()
             done = Restored(contents.info, StoreRevision(0), written=0, same=0, skipped=0, size=0)
@@ -226,25 +236,24 @@ async def _restore_current_files(
     client: AsyncClient,
     contents: BackupContents,
     roots: list[Root],
-    cluster: Capabilities,
     options: PathOptions,
     report: ProgressCallback | None,
 ) -> Restored:
     omissions = Omissions()
     selected = select_paths(contents.configuration, [root.top for root in roots], Omissions())
     omit_sections(selected, _DIRECTORY_SECTIONS, ONLY_COMPLETE, omissions)
-    done = await PathRestore(client, contents, roots, cluster, omissions, options).run(report)
+    done = await PathRestore(client, contents, roots, omissions, options).run(report)
     if not omissions:
         return done
-    advice = dict.fromkeys(_advise_complete_restore(root, cluster, options) for root in roots)
+    advice = dict.fromkeys(_advise_complete_restore(root, options) for root in roots)
     return replace(done, notes=(*done.notes, *advice))
 
 
-def _advise_complete_restore(root: Root, cluster: Capabilities, options: PathOptions) -> str:
+def _advise_complete_restore(root: Root, options: PathOptions) -> str:
     """Say why only the current files were restored, and how to get the rest."""
     bucket = root.top if buckets.is_bucket_path(root.top) else buckets.bucket_of(root.top)
-    if not cluster.takes_versions:
-        reason = "a complete restore requires admin:/ and data format 6"
+    if not options.is_admin:
+        reason = "a complete restore requires admin:/"
     elif options.snapshot_revision is not None:
         reason = "a snapshot has only the files of its time"
     elif root.top == bucket and buckets.is_bucket_path(root.target):

@@ -11,6 +11,7 @@ from typing import Final
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.client.argument_types import wrong_type
+from raftfs.client.format_check import require_served_format
 from raftfs.copying.backup.arguments import check_client
 from raftfs.copying.migration import hidden_keys, target_bucket
 from raftfs.copying.migration.copying import KeyCopier
@@ -24,7 +25,7 @@ from raftfs.copying.migration.source import S3Source, SourceError, SourceUnavail
 from raftfs.copying.migration.target_bucket import TargetBucket
 from raftfs.copying.migration.users import SKIP_USERS, import_users
 from raftfs.copying.migration.verification import KeyVerifier
-from raftfs.copying.portable.version_export import read_histories
+from raftfs.copying.portable.permissions import is_admin
 from raftfs.models.buckets import is_bucket_name
 
 IMPORT_PROGRESS_S: Final = 1.0
@@ -54,7 +55,7 @@ async def import_buckets(
 ) -> ImportReport:
     """Copy these buckets, or all, from an open ``source``: their configuration, and every version and delete marker
     with its ID, time, ETag, metadata, tags and lock. A repeated run copies only what has changed, so it also resumes an
-    interrupted one. Requires ``admin:/`` and data format 6. Check ``differences`` in the result. With all buckets
+    interrupted one. Requires ``admin:/``. Check ``differences`` in the result. With all buckets
     of a MinIO server, also copy its access policies, users and service accounts.
 
     - ``dry_run``: change nothing, but report what an import would leave out.
@@ -151,11 +152,9 @@ def _check_skipped(skipped: Collection[str], buckets: Collection[str]) -> None:
 
 async def _check_cluster(run: ImportRun) -> None:
     """Fail before anything is created if versions could not be written."""
-    if run.mode == "import":
-        grants = (await run.target.auth.whoami()).grants
-        if not any((grant.role, grant.prefix) == ("admin", "/") for grant in grants):
-            raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
-    await read_histories(run.target, ["/import"])  # raises UpgradeUnfinished
+    await require_served_format(run.target)
+    if run.mode == "import" and not await is_admin(run.target):
+        raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
 
 
 async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> None:

@@ -49,7 +49,7 @@ NOUNS: Final[Mapping[str, str]] = {
 """What a record of each section is called in omissions."""
 
 _UNKNOWN_ADVICE: Final = "use a newer release of raftfs"
-_NOT_WRITTEN_TO_LEGACY: Final = frozenset(
+_NOT_WRITTEN_BY_ORDINARY_ROUTES: Final = frozenset(
     {"created_ms", "maker", "owner", "creator", "ancestors", "issuer", "counts_kept"}
 )
 _EXPIRY_SKEW_MS_MAX: Final = 3_600_000
@@ -208,7 +208,7 @@ def compare(wanted: Configuration, present: Configuration) -> list[Change]:
 
 
 def _is_satisfied(new: object, old: object, wanted: Configuration, present: Configuration) -> bool:
-    if new == 0 and old is None:  # a setting that is off, and that an older cluster lacks
+    if new == 0 and old is None:  # a setting that is off, and that a cluster in the previous format lacks
         return True
     if not isinstance(new, PathRecord | NamedRecord) or not isinstance(old, PathRecord | NamedRecord) or new == old:
         return new == old
@@ -221,8 +221,8 @@ def _is_satisfied(new: object, old: object, wanted: Configuration, present: Conf
         ignored.add("owner")
     if isinstance(new, PublicShareRecord) and not new.suspended:  # the cluster may have restrictions of its own
         ignored.add("suspended")
-    if present.is_legacy:
-        ignored |= _NOT_WRITTEN_TO_LEGACY
+    if present.is_partial:
+        ignored |= _NOT_WRITTEN_BY_ORDINARY_ROUTES
         if _expires_about_as_early(old, new):
             ignored.add("expires_ms")
         if isinstance(new, RulesRecord) and isinstance(old, RulesRecord):
@@ -238,7 +238,7 @@ def _expires_about_as_early(copy: object, original: object) -> bool:
 
 
 def without_pause(record: RulesRecord) -> RulesRecord:
-    """Return the rules for a cluster that cannot pause them: if they are paused, each is disabled instead."""
+    """Return the rules for a route that cannot pause them: if they are paused, each is disabled instead."""
     if not record.paused:
         return record
     rules = [rule.model_copy(update={"enabled": False}) for rule in record.rules]

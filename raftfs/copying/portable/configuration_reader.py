@@ -10,7 +10,7 @@ from raftfs.common.redaction import RedactedDict
 from raftfs.copying.portable.configuration import NOUNS, SECTIONS, parse_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.ordinary_routes import OrdinaryRouteReader
-from raftfs.errors import Forbidden, NoSuchRoute, UpgradeUnfinished
+from raftfs.errors import Forbidden
 from raftfs.models.configuration import Configuration, ConfigurationPage, Section
 
 CONFIGURATION_READS_MAX: Final = 3  # of a configuration that changes between its pages; the last read is accepted
@@ -25,9 +25,9 @@ async def read_configuration(
     *,
     unrequested_reason: str | None = None,
 ) -> Configuration:
-    """Return these sections and the counters. A section that the client may not read, or that the cluster cannot
-    export, is None and is reported. With ``unrequested_reason``, the records of bindings, credentials and share links
-    are also counted and reported if they were not requested."""
+    """Return these sections and the counters. A section that the client may not read is None and is reported. With
+    ``unrequested_reason``, the records of bindings, credentials and share links are also counted and reported if they
+    were not requested."""
     return await ConfigurationPoller(client, sections, unrequested_reason=unrequested_reason).read(omissions)
 
 
@@ -56,7 +56,7 @@ class ConfigurationPoller:
         """Like ``read_configuration``. The counters and the times of last use may be out of date."""
         try:
             self._last = await self._export()
-        except Forbidden, NoSuchRoute, UpgradeUnfinished:
+        except Forbidden:  # the export requires reader:/
             return await self._fallback.read(self._sections, omissions, self._unrequested_reason)
         omissions.extend(self._last.omissions)
         return self._last.configuration

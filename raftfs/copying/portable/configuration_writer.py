@@ -15,13 +15,11 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
-from raftfs.client.legacy import revoke_token_and_its_shares
 from raftfs.common import buckets
-from raftfs.compatibility.formats import Since
 from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, SECTIONS, Change, compare, records_by_key
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.portable.ordinary_routes import NEEDS_FORMAT_6, write_by_ordinary_route
+from raftfs.copying.portable.ordinary_routes import NEEDS_ADMIN, write_by_ordinary_route
 from raftfs.models.configuration import (
     BucketRecord,
     Configuration,
@@ -40,7 +38,6 @@ _REJECTIONS: Final = (
     errors.Conflict,
     errors.Forbidden,
     errors.InvalidRequest,
-    errors.NoSuchRoute,
     errors.NotADirectory,
     errors.NotFound,
     errors.ObjectLocked,
@@ -49,7 +46,6 @@ _REJECTIONS: Final = (
     errors.TooLarge,
     errors.UpgradeUnfinished,
 )
-_NO_IMPORT_ROUTE: Final = (errors.Forbidden, errors.NoSuchRoute, errors.UpgradeUnfinished)
 ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
     ("settings", "cors_origins", "buckets", "locks"),
     ("history_policies", "rules", "bindings", "access_policies"),
@@ -66,8 +62,8 @@ async def skip_counters(client: AsyncClient, used: Counters, omissions: Omission
     """Move the cluster's revision and fencing token far beyond those that another cluster has ``used``."""
     try:
         await _post(client, "/v1/counters", used)
-    except _NO_IMPORT_ROUTE:
-        reason = f"earlier numbers may be used again, because {NEEDS_FORMAT_6}"
+    except errors.Forbidden:
+        reason = f"earlier numbers may be used again, because {NEEDS_ADMIN}"
         omissions.add("counter", reason, "revision")
         omissions.add("counter", reason, "fencing token")
 
@@ -124,7 +120,7 @@ async def _plan(
         if change.section not in sections or change.new is None or _has_expired(change.new):
             continue
         if getattr(present, change.section) is None:
-            omissions.add(NOUNS[change.section], NEEDS_FORMAT_6, change.label)
+            omissions.add(NOUNS[change.section], NEEDS_ADMIN, change.label)
         elif replace or (change.old is None and change.section not in present.incomplete):
             changes.append(change)
         else:
@@ -246,9 +242,7 @@ class _Writer:
 
     def _report(self, change: Change, error: errors.RaftfsError, label: str | None = None) -> None:
         reason = error.detail
-        if isinstance(error, errors.NoSuchRoute):
-            reason = "the cluster or its frontend is too old: upgrade it"
-        elif isinstance(error, errors.NotFound | errors.NotADirectory):
+        if isinstance(error, errors.NotFound | errors.NotADirectory):
             reason = "its directory does not exist"
         if change.new is None:
             reason = f"it could not be removed: {reason}"
@@ -264,18 +258,13 @@ class _Writer:
         else:
             try:
                 await _post(self._client, "/v1/configuration", ImportRequest(**{change.section: change.new}))
-            except _NO_IMPORT_ROUTE as error:
-                if isinstance(error, errors.UpgradeUnfinished) and await self._has_imports():
-                    raise  # it is the record that needs a newer format
+            except errors.Forbidden:
                 await write_by_ordinary_route(self._client, change)
                 if change.section == "rules" and change.new.paused:
                     reason = (
                         "it is disabled, as it cannot be paused here: review it, and run `raftfs lifecycle enable PATH`"
                     )
                     self._omissions.add(NOUNS["rules"], reason, change.label)
-
-    async def _has_imports(self) -> bool:
-        return ((await self._client.admin.cluster.status()).format or 0) >= Since.IMPORTS
 
     async def _write_bucket(self, change: Change) -> None:
         """Write the settings together or, if one is rejected, separately."""
@@ -319,7 +308,7 @@ class _Writer:
                 case "access_policies":
                     await client.admin.policies.delete(key)
                 case "tokens" if self._revoke_shares:
-                    await revoke_token_and_its_shares(client, key)
+                    await client.admin.tokens.revoke(key, shares=True)
                 case "tokens":
                     await client.admin.tokens.revoke(key)
                 case "links" | "public_shares":

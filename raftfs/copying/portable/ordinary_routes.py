@@ -1,5 +1,5 @@
-"""Reads and writes configuration through the ordinary routes, where ``/v1/configuration`` cannot be used: before data
-format 6, through an older frontend, and with a token for only a part of the tree.
+"""Reads and writes configuration through the ordinary routes, where ``/v1/configuration`` cannot be used: with a token
+for only a part of the tree.
 
 These routes show no owners, authors, share links or personal keys, and cannot set times of creation.
 """
@@ -12,34 +12,23 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.http.request import Request
-from raftfs.client.legacy import revoke_token_and_its_shares
 from raftfs.client.synchronization.methods import Snapshots
 from raftfs.common import buckets, paths, permissions
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.redaction import redact
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, Change, without_pause
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.errors import Forbidden, NotADirectory, NotFound
 from raftfs.models import Grant, ShareEntry, TokenEntry, TokenList
 from raftfs.models import configuration as models
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.configuration import Configuration, Section
 
-NEEDS_FORMAT_6: Final = "this requires data format 6, a frontend that supports it, and the permission admin:/"
-
-_FIRST_FORMATS: Final = {
-    "cors_origins": Since.CORS,
-    "bindings": Since.SIGN_IN,
-    "access_policies": Since.USERS,
-    "links": Since.SHARES,
-    "public_shares": Since.SHARES,
-}
+NEEDS_ADMIN: Final = "this requires the permission admin:/"
 
 
 class OrdinaryRouteReader:
@@ -76,18 +65,16 @@ class OrdinaryRouteReader:
             elif unrequested_reason is not None and section in models.SECRET_SECTIONS:
                 omissions.add("configuration section", unrequested_reason, section)
         counters = models.Counters(revision=await self._client.revision())
-        return Configuration(**fields, counters=counters, is_legacy=True)
+        return Configuration(**fields, counters=counters, is_partial=True)
 
     async def _read_section(self, section: Section, read: Callable[[], Awaitable[object]]) -> object:
-        if self._format < _FIRST_FORMATS.get(section, 0):
-            return []
         if self._format > FORMAT_VERSION and section in ACCESS_SECTIONS:  # these routes would hide new restrictions
             reason = "the cluster is newer than this release of raftfs"
         else:
             try:
                 return await read()
-            except (Forbidden, NoSuchRoute, UpgradeUnfinished) as error:
-                reason = "a frontend is too old: upgrade it" if isinstance(error, NoSuchRoute) else error.detail
+            except Forbidden as error:
+                reason = error.detail
         self._omissions.add("configuration section", reason, section)
         return None
 
@@ -143,15 +130,12 @@ class OrdinaryRouteReader:
                 with suppress(NotFound):  # revoked in the meantime
                     records.append(await self._token_record(token))
         self._s3_secrets = {one.sha256: one.s3_secret for one in records if one.s3_secret is not None}
-        if self._format >= Since.USERS:
-            for token in await self._client.admin.tokens.list():
-                if token.policies is not None or token.parent is not None:
-                    self._omissions.add("user or service account", NEEDS_FORMAT_6, token.name)
-        if self._format >= Since.SIGN_IN:
-            with suppress(*legacy.NO_PERSONAL_KEYS):
-                for token in await self._client.admin.tokens.list_person():
-                    if token.kind == "personal_key":
-                        self._omissions.add("personal key", NEEDS_FORMAT_6, token.name)
+        for token in await self._client.admin.tokens.list():
+            if token.policies is not None or token.parent is not None:
+                self._omissions.add("user or service account", NEEDS_ADMIN, token.name)
+        for token in await self._client.admin.tokens.list_person():
+            if token.kind == "personal_key":
+                self._omissions.add("personal key", NEEDS_ADMIN, token.name)
         return records
 
     async def _token_record(self, token: TokenEntry) -> models.TokenRecord:
@@ -185,12 +169,11 @@ class OrdinaryRouteReader:
     async def _count_links(self) -> list[models.LinkRecord] | None:
         links = [share for share in await self._list_all_shares() if share.type == "link"]
         for link in links:
-            self._omissions.add(NOUNS["links"], NEEDS_FORMAT_6, link.path)
+            self._omissions.add(NOUNS["links"], NEEDS_ADMIN, link.path)
         return None if links else []
 
     async def _read_public_shares(self) -> list[models.PublicShareRecord]:
-        """These routes do not show whether the share of a file is limited to a version. Up to release 0.6, the text of
-        a policy also describes the other public shares inside its bucket, even if none is stored."""
+        """These routes do not show whether the share of a file is limited to a version."""
         shares = [share for share in await self._list_all_shares() if share.type == "public"]
         policies = {share.path: share for share in shares if share.policy}
         documents = {}
@@ -204,7 +187,7 @@ class OrdinaryRouteReader:
             bucket = buckets.bucket_of(share.path) or share.path
             has_only_shares = bucket in documents and bucket not in policies
             if await self._is_file(share.path):
-                reason = f"unless the bucket's policy shows it, {NEEDS_FORMAT_6}"
+                reason = f"unless the bucket's policy shows it, {NEEDS_ADMIN}"
                 self._omissions.add(NOUNS["public_shares"], reason, share.path)
             elif not (has_only_shares and is_part_of_policy(share.path, share.listing)):
                 records.append(_public_share_record(share.path, share, listing=share.listing))
@@ -241,7 +224,7 @@ def _public_share_record(path: str, share: ShareEntry | None, **fields: Any) -> 
 
 
 async def write_by_ordinary_route(client: AsyncClient, change: Change) -> None:
-    """Write the new record of a change. Raises UpgradeUnfinished if that would lose one of its restrictions."""
+    """Write the new record of a change. Raises Forbidden if that would lose one of its restrictions."""
     match record := change.new:
         case models.HistoryPolicyRecord(ended_ms=None):
             await client.admin.history_policies.set(
@@ -274,13 +257,13 @@ async def write_by_ordinary_route(client: AsyncClient, change: Change) -> None:
                 locked=record.locked,
             )
         case _:
-            raise UpgradeUnfinished(NEEDS_FORMAT_6)
+            raise Forbidden(NEEDS_ADMIN)
 
 
 async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_replacement: bool) -> None:
     if is_replacement:
         with suppress(NotFound):
-            await revoke_token_and_its_shares(client, token.name)
+            await client.admin.tokens.revoke(token.name, shares=True)
     await client.admin.tokens._register_credential(
         token.name,
         _format(token.grants),
@@ -301,7 +284,7 @@ async def _write_public_share(client: AsyncClient, share: models.PublicShareReco
             share.path, public=True, listing=share.listing, expires_s=_remaining_s(share.expires_ms)
         )
     else:
-        raise UpgradeUnfinished(NEEDS_FORMAT_6)
+        raise Forbidden(NEEDS_ADMIN)
 
 
 def _format(grants: Sequence[Grant]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Reads the versions and delete markers of a cluster. Requires data format 6 and permission to read the paths."""
+"""Reads the versions and delete markers of a cluster. Requires permission to read the paths."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing, suppress
@@ -24,11 +24,9 @@ from raftfs.errors import (
     BadAnswer,
     Conflict,
     IsADirectory,
-    NoSuchRoute,
     NotFound,
     Pruned,
     RangeNotSatisfiable,
-    UpgradeUnfinished,
 )
 
 
@@ -95,7 +93,7 @@ async def export_versions(
     - ``chunks``: fill in ``VersionRecord.chunks``.
     - ``data_since``: with ``chunks``, include the data of small versions whose revision is above this one.
 
-    Raises UpgradeUnfinished if the cluster has an older data format or release, and Pruned.
+    Raises Pruned.
     """
     query = _build_query(revision, chunks, data_since, newest) | {"path": normalize(path), "limit": str(page_entries)}
     if until is not None:
@@ -245,12 +243,7 @@ async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGe
 
 
 async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
-    try:
-        body = await client._transport.send(Request("GET", "/v1/export/versions", query=query), read_response)
-    except NoSuchRoute:
-        raise UpgradeUnfinished(
-            "the server is too old to export versions: upgrade all nodes and frontends", outcome="not_applied"
-        ) from None
+    body = await client._transport.send(Request("GET", "/v1/export/versions", query=query), read_response)
     try:
         return _page_decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

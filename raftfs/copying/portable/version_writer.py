@@ -140,8 +140,8 @@ class VersionWriter:
     """Makes a cluster have the given histories. Use it in ``async with``, which flushes it at the end.
 
     It is idempotent: it looks up what each path has, adds the missing versions in their order, even beneath or between
-    existing ones, and updates the others. Quotas and default retentions do not apply. It requires ``admin:/`` and data
-    format 6. Versioning, history policies and object lock must be enabled first, or the versions do not last.
+    existing ones, and updates the others. Quotas and default retentions do not apply. It requires ``admin:/``.
+    Versioning, history policies and object lock must be enabled first, or the versions do not last.
 
     - ``current``: "keep" never changes the current files, and adds versions only beneath them. "advance" writes or
       deletes the current file, unless the cluster has a newer entry that the history lacks; that path fails with

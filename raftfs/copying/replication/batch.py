@@ -87,16 +87,6 @@ def with_comparison_of_ids(event: WatchEvent, versioned: Sequence[str]) -> Watch
     return event.model_copy(update={"changes": changes})
 
 
-def with_comparison_of_renames(event: WatchEvent) -> WatchEvent:
-    """Have each renamed entry compared at its new path."""
-    changes = []
-    for change in event.changes:
-        changes.append(change)
-        if change.change == "renamed":
-            changes.append(Change(change="reset", path=change.path, author=change.author))
-    return event.model_copy(update={"changes": changes})
-
-
 def changed_paths(change: Change) -> list[str]:
     """Return the paths whose entries a change modifies, including the old path of a rename."""
     return _involved_paths(change) if change.change == "renamed" else [change.path]
@@ -269,7 +259,7 @@ def split_into_batches(
     kept: Sequence[str] | None = None,
 ) -> Iterator[EventBatch]:
     """Group events into batches that end at revisions in ``stops``. The target keeps ``retained`` versions per file.
-    ``kept``: its directories with history policies, or None if it supports neither those nor version IDs."""
+    ``kept``: its directories with history policies, or None for a bucket, which gets no old versions."""
     per_event = [replicated_changes(event, roots) for event in events]
     upcoming = Counter(change.path for changes in per_event for change in changes)
     if kept is not None:

@@ -10,7 +10,6 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.portable.configuration import (
     NOUNS,
@@ -21,7 +20,6 @@ from raftfs.copying.portable.configuration import (
     ignores_public_acls,
     records_by_key,
     select_paths,
-    select_sections,
 )
 from raftfs.copying.portable.configuration_reader import ConfigurationPoller, read_configuration
 from raftfs.copying.portable.configuration_writer import ROUNDS, SCHEDULE_SETTINGS, apply_changes
@@ -45,7 +43,6 @@ _SHARED_SECTIONS: Final[dict[str, Section]] = {
 }
 """The extras of which the standby also has records of its own, which stay. So it stores which ones are copies."""
 _SHARE_SECTIONS: Final[tuple[Section, ...]] = ("links", "public_shares")
-_SECTIONS_SINCE_FORMAT_5: Final = ("cors_origins", "locks", "rules", "bindings")
 _PROTECTIVE_SETTINGS: Final = ("history_age_s", "history_versions", "snapshot_keep_s", "snapshot_locked")
 
 
@@ -108,7 +105,7 @@ class ConfigurationReplicator:
         unlocked = [one.key for one in waiting if one.section == "locks" and one.old is None]
         versioned = _versioned_directories(wanted) & _versioned_directories(present)
         self.versioned = sorted(path for path in versioned if not is_replicated(path, unlocked))
-        self.locked = [one.path for one in present.locks or () if self._target.copies_versions]
+        self.locked = [one.path for one in present.locks or ()]
         self._defaults = None
 
     async def replicate_revocations(self, reached: StoreRevision | None) -> None:
@@ -137,7 +134,6 @@ class ConfigurationReplicator:
     def _choose_sections(self) -> None:
         """Sections that need no permissions are read even if they are not selected, to count what is left out."""
         is_wanted: dict[Section, bool] = {
-            "buckets": self._target.copies_versions,
             "bindings": "bindings" in self._extras,
             "access_policies": ACCESS_POLICIES in self._extras,
             "tokens": "tokens" in self._extras or "personal-keys" in self._extras,
@@ -154,14 +150,7 @@ class ConfigurationReplicator:
             self._access_poller = ConfigurationPoller(self._source, access_sections)
 
     async def _read_source(self, omissions: Omissions) -> Configuration:
-        """What the source's data format cannot store stays as the standby has it."""
         found = await self._source_poller.read(omissions)
-        unknown = set[str]()
-        if "ignore_public_acls" not in (found.settings or {}):
-            unknown.add("history_policies")
-        if "retention_days_max" not in (found.settings or {}):
-            unknown.update(_SECTIONS_SINCE_FORMAT_5)
-        found = select_sections(found, [section for section in SECTIONS if section not in unknown])
         return select_paths(found, self._target.marker.paths, omissions)
 
     async def _read_target(self) -> Configuration:
@@ -192,7 +181,7 @@ class ConfigurationReplicator:
             return False
         if change.section == "links" and change.new is not None:  # the same secret
             return False
-        if change.section == "bindings" and (COMPLETE not in self._extras or self._target.status.progress is None):
+        if change.section == "bindings" and COMPLETE not in self._extras:
             return False
         return change.key not in copies[extra_of(change.section, change.old) or ""]
 
@@ -309,19 +298,18 @@ class ConfigurationReplicator:
         """Remove the standby's default retentions that the source has reduced. Call this before copying files, which
         would otherwise get a lock that they do not have at the source, and that perhaps nobody can remove."""
         target = self._target
-        with suppress(*legacy.OLD_FRONTEND):
-            if self._defaults is None:
-                self._defaults = [one for one in await target.client.admin.retention.show_all() if one.mode]
-            defaults = [one for one in self._defaults if is_replicated(one.path, target.marker.paths)]
-            if not defaults:
-                return
-            expected = {one.path: one for one in await self._source.admin.retention.show_all()}
-            target.locked_at_source = list(expected)
-            for own in defaults:
-                if _is_reduced(own, expected.get(own.path, own)):
-                    self._defaults = None
-                    change = Change("locks", own.path, own, LockRecord(path=own.path))
-                    await apply_changes(target.client, [change], self.omissions)
+        if self._defaults is None:
+            self._defaults = [one for one in await target.client.admin.retention.show_all() if one.mode]
+        defaults = [one for one in self._defaults if is_replicated(one.path, target.marker.paths)]
+        if not defaults:
+            return
+        expected = {one.path: one for one in await self._source.admin.retention.show_all()}
+        target.locked_at_source = list(expected)
+        for own in defaults:
+            if _is_reduced(own, expected.get(own.path, own)):
+                self._defaults = None
+                change = Change("locks", own.path, own, LockRecord(path=own.path))
+                await apply_changes(target.client, [change], self.omissions)
 
 
 async def list_buckets_without_acls(client: AsyncClient) -> set[str]:

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from functools import partial
 
 from raftfs.client import AsyncClient
+from raftfs.client.format_check import require_served_format
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice
@@ -55,14 +56,13 @@ class StandbyReplicationSetup:
                 was_source = source.marker is not None and not source.is_read_only
                 raise advice.target_not_empty_error(self.request, path, was_source=was_source)
             marker = self._initial_marker(source)
-            copied = Copied(extras=extras.for_new_standby(has_format_6=target.has_format_6))
+            copied = Copied(extras=extras.for_new_standby())
             await target.commit(marker, copied=copied, progress=target.with_own_versions(marker))
             await target.reload()
             await self._warn_of_missing_roots()
         marker = await self.verify(accepts_loss=accepts_loss)
-        if marker != target.marker and target.status.identity is not None:
+        if marker != target.marker:
             await target.commit(marker)
-        target.status.marker = marker  # data format 4 stores only some of the fields
 
     async def verify(self, *, accepts_loss: bool = False, any_paths: bool = False) -> Marker:
         """Verify the existing marker without writing anything, and return it with missing fields filled in."""
@@ -103,7 +103,7 @@ class StandbyReplicationSetup:
             await undo_unpublished_changes(target, target.marker)
         # Where only a part of a bucket remains, the comparison removes its public flags.
         is_narrowed = any(_loses_bucket_settings(root, marker.paths) for root in self._roots)
-        must_compare = bool(added) or (is_narrowed and target.has_format_6)
+        must_compare = bool(added) or is_narrowed
         goal = marker.goal if marker.revision is None else marker.revision if must_compare else None
         incomplete = {"revision": None, "time_ms": None, "version_cursor": None} if must_compare else {}
         failures = SkippedFileList(self._roots, target.status.failures).entries if target.status.failures else None
@@ -134,7 +134,7 @@ class StandbyReplicationSetup:
         # Snapshots replicated from another source become the standby's own; otherwise they would be deleted.
         copied = None if is_marker_source(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
         if old is None:
-            copied = Copied(extras=extras.for_new_standby(has_format_6=target.has_format_6))
+            copied = Copied(extras=extras.for_new_standby())
         marker = self._initial_marker(source)
         progress = with_record(target.with_own_versions(marker), None)
         await target.commit(marker, is_hidden=has_files, copied=copied, progress=progress)
@@ -151,6 +151,7 @@ class StandbyReplicationSetup:
 
     async def _validated_source_status(self) -> FollowStatus:
         """Return the source's status. Raises Conflict if that cluster cannot be the source of this standby."""
+        await require_served_format(self._source)
         source, own = await read_status(self._source), self._target.status
         if source.cluster_id == own.cluster_id:
             raise advice.same_cluster_id_error(source.cluster_id)

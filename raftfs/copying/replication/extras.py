@@ -53,8 +53,8 @@ class ExtrasRequest:
         self._extras = extras
         self._without = without
 
-    def for_new_standby(self, *, has_format_6: bool) -> list[str]:
-        return self.resolve(_complete_extras() if has_format_6 and self._extras is not None else [])
+    def for_new_standby(self) -> list[str]:
+        return self.resolve(_complete_extras() if self._extras is not None else [])
 
     def resolve(self, stored: list[str]) -> list[str]:
         """Return the extras for a standby that has had the ``stored`` ones."""

@@ -19,7 +19,7 @@ from raftfs.copying.replication.batch import replicated_changes
 from raftfs.copying.replication.enrollment import make_file_origin_check
 from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.source_check import verify_source
-from raftfs.copying.replication.target import Standby, read_status
+from raftfs.copying.replication.target import Standby
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
 
@@ -118,12 +118,10 @@ async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: St
 
 
 async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
-    """Report to both clusters that the source has lost changes. The arguments are as for ``periodic_lag_reports``. A
-    cluster with data format 4 gets no report, which it would store as zero lag; its replicator appears unresponsive."""
+    """Report to both clusters that the source has lost changes. The arguments are as for ``periodic_lag_reports``."""
     for cluster in filter(None, (target, source)):
         with suppress(RaftfsError):
-            if (await read_status(cluster)).identity is not None:
-                await report_lag(cluster, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
+            await report_lag(cluster, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
 
 
 async def report_lag(cluster: AsyncClient, source: str, target: str, lag: Lag | None) -> None:

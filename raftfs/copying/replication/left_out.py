@@ -14,13 +14,13 @@ def list_left_out(status: FollowStatus) -> Omissions:
     if marker is None or marker.is_returning:
         return omissions
     if progress is None:
-        reason = "old versions need data format 6 on the target. If it has that, use admin:/ to see what it lacks"
+        reason = "use admin:/ to see what the target lacks"
         omissions.extend(_unknown_histories(marker.paths, reason))
         return omissions
 
     cursor = VersionCursor.of(marker)
     if cursor is None:
-        reason = "old versions are not copied yet, which needs the current release on both sites and the replicator"
+        reason = "old versions are not copied yet"
         omissions.extend(_unknown_histories(marker.paths, reason))
     else:
         omissions.extend(_unknown_histories([*progress.uncompared], "old versions and locks are not compared yet"))

@@ -1,5 +1,5 @@
-"""Copies the object locks of versions where ``history`` cannot: if a cluster or frontend predates data format 6, or if
-only a part of a directory with object lock is replicated. Versions are matched by path, time and size."""
+"""Copies the object locks of versions where ``history`` cannot: if only a part of a directory with object lock is
+replicated. Versions are matched by path, time and size."""
 
 import asyncio
 import logging
@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.transfer import for_each
 from raftfs.common.paths import ROOT, is_inside
 from raftfs.copying.backup.changed_paths import iter_change_pages, read_latest_cursor
@@ -85,25 +84,20 @@ class ObjectLockMatcher:
         """Give each version on the standby at least the retention and legal hold that it has at the source."""
         target = self._target
         roots = target.marker.paths
-        if target.copies_versions and roots == [ROOT]:
+        if roots == [ROOT]:
             return
         self._failures = Omissions()
-        with suppress(*legacy.OLD_FRONTEND):
-            configs = await target.client.admin.retention.show_all()
-            if configs and (await self._source.admin.cluster.settings()).retention_days_max is None:  # data format 4
-                configs = []
-            tops = []
-            for config in configs:
-                if not is_replicated(config.path, roots):
-                    tops += [root for root in roots if is_inside(root, config.path)]
-                elif not target.copies_versions:
-                    tops.append(config.path)
-            position = None
-            if tops and target.copies_versions and target.marker.revision is not None:
-                position = _Position(tops, target.marker.revision, await read_latest_cursor(self._source))
-            for path in tops if position is None else await self._find_changed_paths(position):
-                await self._replicate_locks_below(path)
-            self._position = None if self._failures else position
+        configs = await target.client.admin.retention.show_all()
+        tops = []
+        for config in configs:
+            if not is_replicated(config.path, roots):
+                tops += [root for root in roots if is_inside(root, config.path)]
+        position = None
+        if tops and target.marker.revision is not None:
+            position = _Position(tops, target.marker.revision, await read_latest_cursor(self._source))
+        for path in tops if position is None else await self._find_changed_paths(position):
+            await self._replicate_locks_below(path)
+        self._position = None if self._failures else position
         self.omissions = self._failures
 
     async def _find_changed_paths(self, now: _Position) -> list[str]:

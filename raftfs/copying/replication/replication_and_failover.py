@@ -45,7 +45,6 @@ from raftfs.errors import (
     SnapshotNotFound,
     StorageFull,
     TooLarge,
-    UpgradeUnfinished,
 )
 from raftfs.models.replication import Marker
 
@@ -159,9 +158,7 @@ async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicato
             return None
         if not await has_caught_up(source, await replicator.enrollment.verify(), until):
             return None
-        if not await replicator.may_lack_snapshots_or_config():
-            return standby.marker
-        # The marker does not show when the other replicator finishes that work.
+        # The marker does not show when the other replicator has copied the versions, snapshots and configuration.
         await break_lease(target, REPLICATOR_LEASE)
         result = await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until))
         return standby.marker if result else None
@@ -216,10 +213,8 @@ async def _attempt_promotion(standby: Standby) -> None:
     marker = standby.copy_marker_with(is_promoted=True, is_returning=False, goal=None)
     if marker.revision is None and (standby.marker.is_returning or standby.status.is_hidden):  # abandons the failback
         marker.turn = 0
-    progress = None
-    if standby.status.progress is not None:
-        digests = await fingerprint_configuration(standby.client)
-        progress = standby.progress.model_copy(update={"promoted_with": digests})
+    digests = await fingerprint_configuration(standby.client)
+    progress = standby.progress.model_copy(update={"promoted_with": digests})
     try:
         await standby.commit(marker, progress=progress)
     except StorageFull, TooLarge:  # without the digests, a failback merges less and reports more
@@ -336,12 +331,7 @@ def _normalize_named_paths(merge: Iterable[StorePath]) -> list[str]:
 
 def _complete_choice(old: Standby, named: list[str], *, auto_merge: bool) -> Choice:
     stored = read_choice(old.status)
-    choice = Choice(named or stored.named, auto_merge and stored.auto_merge)
-    if choice != Choice() and old.status.progress is None:
-        raise UpgradeUnfinished(
-            f"choosing what to merge needs data format 6 on {old.status.cluster_id}: finish its upgrade first"
-        )
-    return choice
+    return Choice(named or stored.named, auto_merge and stored.auto_merge)
 
 
 async def _change_choice(old: Standby, choice: Choice) -> None:
@@ -398,7 +388,7 @@ async def _is_old_source(new: Standby, old: Standby) -> bool:
         marker.source_identity or await has_marker_revision(old.client, marker)
     ):
         return True
-    if is_marker_source(marker, old.status) and marker.revision is None:  # data format 4, with nothing to compare
+    if is_marker_source(marker, old.status) and marker.revision is None:  # an old marker, with nothing to compare
         return True
     return await is_restored_copy(
         old.newest_tree, marker.paths, [RemoteTree(new.client, new.status.shown), new.newest_tree]

@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Final
 
 from raftfs import limits
-from raftfs.client.api import legacy
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
@@ -36,7 +35,6 @@ from raftfs.errors import (
     Conflict,
     Diverged,
     InvalidRequest,
-    NoSuchRoute,
     Pruned,
     StorageFull,
     TooLarge,
@@ -112,27 +110,11 @@ class Replicator:
             async with pinned_revision(reader.source) as goal:
                 await free_space.apply_deletions_first(RemoteTree(reader.source, goal), target)
 
-    async def may_lack_snapshots_or_config(self) -> bool:
-        """Return True unless the standby is known to have the source's versions, snapshots and configuration."""
-        copied = self._target.status.copied
-        if self._target.has_format_6 or copied.extras or self._requested_extras.resolve([]):
-            return True
-        for site in (self._reader.source, self._target.client):
-            with suppress(*legacy.OLD_FRONTEND):
-                if await site.admin.lifecycle.list() or await site.admin.retention.show_all():
-                    return True
-        selected = {one.name: one.revision for one in await self._snapshots.list_selected()}
-        if copied.snapshots != selected:
-            return True
-        present = {one.name for one in await self._target.client.snapshots.list()}
-        return not present.issuperset(copied.snapshots)
-
     async def _try_prepare_standby(self) -> bool:
         await self._target.reload()
         if self._target.status.marker is not None and self._target.marker.is_promoted:
             return False
         await self.enrollment.create_or_verify_marker(self._requested_extras, accepts_loss=self.accepts_loss)
-        await self._versions.check_support()
         return True
 
     async def _catch_up_and_stream_changes(self, until: StoreRevision | None) -> None:
@@ -359,7 +341,6 @@ class Replicator:
                     await target.reload_and_verify_marker()
                     if target.marker.is_promoted:
                         return True
-                    await self._versions.check_support()
                     if self._versions.needs_start:
                         return False
                     settings = await target.client.admin.cluster.settings()
@@ -405,7 +386,7 @@ class Replicator:
             raise
         except Pruned:  # the next attempt reads a later revision
             pass
-        except (Conflict, InvalidRequest, NoSuchRoute, TooLarge, UpgradeUnfinished) as error:
+        except (Conflict, InvalidRequest, TooLarge, UpgradeUnfinished) as error:
             if ("version", error.code) not in self._logged:
                 self._logged.add(("version", error.code))
                 log.warning("the comparison of versions is interrupted and will be retried: %s", error)
@@ -422,19 +403,15 @@ class Replicator:
         await self._lock_matcher.replicate_locks()
         await self._report_omissions()
 
-    async def _find_kept_directories(self) -> list[str] | None:
-        """Return the source's directories with history policies; None if the standby cannot have any."""
-        if not self._target.has_format_6:
-            return None
-        policies = []
-        with suppress(*legacy.OLD_FRONTEND):
-            policies = await self._reader.source.admin.history_policies.list()
+    async def _find_kept_directories(self) -> list[str]:
+        """Return the source's directories with history policies."""
+        policies = await self._reader.source.admin.history_policies.list()
         return [one.path for one in policies]
 
     async def _report_omissions(self) -> None:
         """Store on the standby what it lacks apart from files and versions, and log each cause once."""
         omissions = Omissions()
-        for part in (self._configuration, self._snapshots, self._versions, self._lock_matcher):
+        for part in (self._configuration, self._snapshots, self._lock_matcher):
             omissions.extend(part.omissions)
         for one in omissions:
             if (one.what, one.reason) not in self._logged and one.reason != WAITS_FOR_FILES:

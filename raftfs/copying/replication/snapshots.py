@@ -151,8 +151,8 @@ class SnapshotReplicator:
         """Revert the standby to an earlier source revision, unseen by readers, so that it can be snapshotted."""
         source, target = self._reader.source, self._target
         async with pinned_revision(source, revision):
-            if target.copies_versions:  # the way there and back leaves versions and delete markers
-                await target.mark_uncompared(target.marker.paths)
+            # The way there and back leaves versions and delete markers.
+            await target.mark_uncompared(target.marker.paths)
             step = ReplicationStep(self._reader, target, target.marker.revision)
             for root in target.marker.paths:
                 await step.add_subtree_differences(RemoteTree(source, revision), root)

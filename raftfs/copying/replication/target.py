@@ -6,13 +6,14 @@ from collections.abc import Collection, Sequence
 from typing import Final, Self
 
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.format_check import require_served_format
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import buckets
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.failures import SkippedFileList
-from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
+from raftfs.errors import NotFound, PreconditionFailed
 from raftfs.models.replication import Copied, DirectoryTimes, FailedPath, FollowStatus, Marker, MarkerChange, Progress
 
 log = logging.getLogger(__name__)
@@ -21,24 +22,12 @@ _UNCOMPARED_CHARACTERS_MAX: Final = 32 * 1024  # for all paths, because they are
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
-    try:
-        return await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
-    except NoSuchRoute:
-        raise UpgradeUnfinished(
-            f"{client.options.endpoints[0]} runs a raftfs release that does not support asynchronous replication: "
-            "upgrade it"
-        ) from None
-
-
-async def has_format_6(client: AsyncClient) -> bool:
-    return (await client.admin.cluster.settings()).ignore_public_acls is not None
+    return await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
 
 
 class Standby:
     """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``.
 
-    - ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies.
-    - ``copies_versions``: both clusters support ``follow.versions``.
     - ``locked_at_source``: the source's directories with object lock, if the standby has any default retention.
     - ``private_buckets``: the buckets that get no public flags for now.
     - ``lost_etags``: what is yet to be added to that field of ``progress``.
@@ -46,20 +35,17 @@ class Standby:
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
         self.client, self.status = client, status
-        self.has_format_6 = False
-        self.copies_versions = False
         self.locked_at_source: list[str] = []
         self.private_buckets = set[str]()
         self.lost_etags = 0
-        self._unstored_progress = Progress()  # before data format 6
         self._warned_of = set[str]()  # the reasons why public files are private here
 
     @classmethod
     async def load(cls, client: AsyncClient) -> Self:
+        await require_served_format(client)
         return cls(client, await read_status(client))
 
     async def reload(self) -> None:
-        self.has_format_6 = self.has_format_6 or await has_format_6(self.client)
         self.status = await read_status(self.client)
 
     async def reload_and_verify_marker(self) -> None:
@@ -78,14 +64,13 @@ class Standby:
 
     @property
     def progress(self) -> Progress:
-        return self.status.progress or self._unstored_progress
+        """The progress, which is empty unless the client is an administrator."""
+        return self.status.progress or Progress()
 
     async def save_progress(self, **changes: object) -> None:
         """Change fields of ``progress``, unless they have these values already."""
         progress = self.progress.model_copy(update=changes)
-        if self.status.progress is None:
-            self._unstored_progress = progress
-        elif progress != self.progress:
+        if progress != self.progress:
             await self.commit(self.marker, progress=progress)
 
     def with_uncompared(self, trees: Collection[str]) -> Progress:
@@ -119,7 +104,7 @@ class Standby:
 
     @property
     def copies_public_flags(self) -> bool:
-        return self.has_format_6 and "policies" in self.status.copied.extras
+        return "policies" in self.status.copied.extras
 
     def has_whole_bucket(self, path: str) -> bool:
         """Return True if the settings that can suspend the public flag of a replicated path are replicated too."""
@@ -131,8 +116,7 @@ class Standby:
             reason = "only a part of their bucket is replicated, without the settings that limit public access"
         elif not self.copies_public_flags:
             reason = (
-                "replicating their flags needs data format 6 and --with policies. Add --compare for the files that "
-                "are already replicated"
+                "replicating their flags needs --with policies. Add --compare for the files that are already replicated"
             )
         else:
             return (buckets.bucket_of(path) or path) not in self.private_buckets
@@ -168,8 +152,6 @@ class Standby:
         ``progress`` are unchanged if None. Raises PreconditionFailed if another replicator has changed the marker."""
         before, txn = self.status, txn or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
-        if before.progress is None:
-            progress = None
         txn.marker = MarkerChange(
             if_match=before.version,
             marker=marker,

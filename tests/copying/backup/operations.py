@@ -1,6 +1,7 @@
 """Steps that the backup tests share: random changes, verification and restore."""
 
 import random
+import tarfile
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
+from tests.system.upgrades.recorded_data import archive_path
 
 TOP_LEVEL = ("versioned", "versioned", "kept", "limited", "locked", "plain")
 REJECTIONS = (
@@ -56,3 +58,11 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
             await fs.snapshots.create(f"s{number}")
         case "toggle":
             await fs.buckets.set("versioned", versioning=rng.choice(["Enabled", "Enabled", "Suspended"]))
+
+
+def extract_format_1_backup(directory: Path) -> Path:
+    """Return a copy of the backup directory that release 0.2.0 wrote, of a cluster with the ID "recorded"."""
+    with tarfile.open(archive_path("0.2.0")) as archive:
+        members = [member for member in archive if member.name.partition("/")[0] == "backup"]
+        archive.extractall(directory, members, filter="data")
+    return directory / "backup"

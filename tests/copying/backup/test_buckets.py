@@ -7,6 +7,7 @@ from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
 from raftfs.models.buckets import HistoryPolicy
+from tests.copying.backup.operations import extract_format_1_backup
 from tests.copying.portable.conftest import Clusters
 from tests.copying.replication.conftest import sites
 
@@ -86,16 +87,12 @@ async def test_restore_in_place_leaves_the_configuration_and_uses_kept_versions(
 
 
 async def test_version_ids_are_derived_for_an_older_backup(clusters: Clusters, tmp_path: Path):
-    old, new = await clusters.start("old", version=5), await clusters.start("new")
-    await old.write("/docs/before", b"0", parents=True)
-    await old.buckets.set("docs", versioning="Enabled")
-    written = await old.write("/docs/plan", b"1")
-    await backup.create(old, tmp_path / "backup")
-    with closing(backup.open_source(tmp_path / "backup")) as source:
-        await backup.restore(new, source)
-    assert (await new.stat("/docs/before")).version_id == "null"
-    assert (await new.stat("/docs/plan")).version_id == str(written.revision)
-    assert (await new.buckets.show("docs")).history_policy == HistoryPolicy()
+    new = await clusters.start("new")
+    with closing(backup.open_source(extract_format_1_backup(tmp_path))) as source:
+        assert "this backup has format 1" in (await backup.restore(new, source)).notes[0]
+    assert (await new.stat("/locked/default")).version_id == "21"  # its revision
+    assert (await new.stat("/locked/held")).object_lock.legal_hold
+    assert (await new.buckets.show("locked")).history_policy == HistoryPolicy()
 
 
 async def test_versions_of_a_renamed_bucket_are_restored_only_with_it(

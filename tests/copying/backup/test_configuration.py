@@ -9,7 +9,6 @@ import pytest
 from raftfs import ObjectLockRequest, errors
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
-from raftfs.copying.backup.locks import ObjectLockIndex
 from raftfs.models.lifecycle import LifecycleRule
 
 UNTIL_MS = int(time.time() + 7200) * 1000
@@ -30,12 +29,20 @@ async def back_up_protected_tree(client: AsyncClient, directory: Path) -> backup
     return backup.open_source(directory)
 
 
+async def start_used_cluster(clusters) -> AsyncClient:
+    """Return a cluster without files, whose history rules out a complete restore."""
+    client = await clusters.start("used")
+    await client.write("/logs/earlier", b"", parents=True)
+    await client.remove("/logs/earlier")
+    return client
+
+
 async def locks(client: AsyncClient) -> dict:
     return {one.path: one.object_lock for one in (await client.admin.retention.list()).versions}
 
 
-async def test_restore_into_an_older_cluster_brings_back_the_locks_and_disabled_rules(tmp_path, client, clusters):
-    other = await clusters.start("older", version=5)
+async def test_restore_into_a_used_cluster_brings_back_the_locks_and_disabled_rules(tmp_path, client, clusters):
+    other = await start_used_cluster(clusters)
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         assert not backup.verify(source).findings
         for _ in range(2):
@@ -68,8 +75,8 @@ async def test_restore_without_object_lock_is_the_way_out_of_compliance_mode(tmp
     await other.remove("/worm", recursive=True)
 
 
-async def test_unfinished_restore_into_an_older_cluster_locks_nothing(tmp_path, client, clusters, caplog):
-    other = await clusters.start("older", version=5)
+async def test_unfinished_restore_into_a_used_cluster_locks_nothing(tmp_path, client, clusters, caplog):
+    other = await start_used_cluster(clusters)
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         await other.mkdir("/worm")
         await other.admin.quotas.set("/worm", files_max=1)
@@ -133,14 +140,3 @@ async def test_copies_other_than_backups_carry_neither_rules_nor_locks(tmp_path,
     )
     assert (await locks(client), await client.admin.retention.show_all()) == before
     assert [one.path for one in await client.admin.lifecycle.list()] == ["/logs"]
-
-
-async def test_lock_is_found_if_the_file_is_tagged_after_the_backup_has_started(client):
-    await client.mkdir("/worm")
-    await client.admin.retention.enable("/worm", "governance", days=1)
-    written = await client.write("/worm/f", b"")
-    await client.set_metadata("/worm/f", {"s3:tags": "a=b"})
-    await client.write("/worm/later", b"")
-    with closing(ObjectLockIndex()) as index:
-        await index.load(client, "/worm", written.revision)
-        assert (index.count, index.find("/worm/f", written.revision)) == (1, (await locks(client))["/worm/f"])

@@ -3,6 +3,7 @@
 import asyncio
 import io
 import random
+import re
 import subprocess
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, closing
@@ -17,7 +18,7 @@ from raftfs.client.export_pages import TreePage
 from raftfs.copying import backup
 from raftfs.copying.backup.archive.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
 from tests.copying.backup.builders import CHUNK_BYTES, read_local_files, read_tree, write_sample_tree
-from tests.copying.backup.operations import passes_verification
+from tests.copying.backup.operations import extract_format_1_backup, passes_verification
 from tests.copying.portable.conftest import Clusters
 
 
@@ -298,24 +299,22 @@ async def test_prune_removes_nothing_if_a_retained_manifest_is_corrupt(tmp_path:
 
 async def test_corrupt_manifest_does_not_corrupt_later_backups(tmp_path: Path, clusters: Clusters) -> None:
     """The corruption is one digit of a small file's offset in its bundle, which only format 1 has in the manifest."""
-    client = await clusters.start("old", version=5)
-    await client.write("/a", b"alpha")
-    await client.write("/b", b"beta!")
-    first = await backup.create(client, tmp_path / "b")
-    path = tmp_path / "b" / BACKUPS_DIR / f"{first.backup.name}.jsonl"
+    directory = extract_format_1_backup(tmp_path)
+    client = await clusters.start("new", cluster_id="recorded")
+    await client.write("/file", b"third")  # the content of /history/file
+    (path,) = (directory / BACKUPS_DIR).iterdir()
     good = path.read_bytes()
-    bad = good.replace(b",5]", b",4]")
+    bad = re.sub(rb'(,5,"[0-9a-f]{64}",)[0-9]+', rb"\g<1>1", good)
     assert bad != good
     path.write_bytes(bad)
-    await client.mkdir("/c")  # gives the next backup a new revision, and thus a new name
-    await backup.create(client, tmp_path / "b")
+    await backup.create(client, directory)
     path.unlink()
-    assert passes_verification(tmp_path / "b")
+    assert passes_verification(directory)
     # Simulate a backup that was interrupted and whose manifest was then corrupted.
-    (tmp_path / "b" / UNFINISHED_DIR / "manifest.jsonl").write_bytes(bad)
-    (tmp_path / "b" / BACKUPS_DIR / f"{backup_names(tmp_path / 'b')[0]}.jsonl").unlink()
-    await backup.create(client, tmp_path / "b")
-    assert passes_verification(tmp_path / "b")
+    (directory / UNFINISHED_DIR / "manifest.jsonl").write_bytes(bad)
+    (directory / BACKUPS_DIR / f"{backup_names(directory)[0]}.jsonl").unlink()
+    await backup.create(client, directory)
+    assert passes_verification(directory)
 
 
 def test_full_local_disk_is_distinguished_from_a_full_store(tmp_path: Path) -> None:

@@ -193,7 +193,7 @@ async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, c
     done = await restore(writer, saved, object_lock=False)
     assert await root.read("/docs/plan") == b"third"
     for what in ("8 old versions", "3 snapshots", "1 quota"):
-        assert f"not restored: {what}: that requires admin:/ and data format 6" in done.notes
+        assert f"not restored: {what}: that requires admin:/" in done.notes
 
 
 @pytest.mark.deep
@@ -247,28 +247,6 @@ async def test_bucket_created_as_the_backup_starts_does_not_break_the_restore(
         await backup.create(raced, tmp_path / "b")
     (note,) = (await restore(other, tmp_path / "b")).notes
     assert note == "not restored: 1 directory (/late): it was created after the backup had started"
-
-
-async def test_cluster_with_data_format_5_gets_a_backup_that_its_release_can_read(
-    tmp_path: Path, clusters: Clusters
-) -> None:
-    old = await clusters.start("old", version=5)
-    await old.mkdir("/worm")
-    await old.admin.retention.enable("/worm", "governance", days=1)
-    for data in (b"first", b"second"):
-        await old.write("/worm/file", data)
-    await old.snapshots.create("monday")
-    await old.admin.tokens.create("app", ["reader:/"])
-    created = await backup.create(old, tmp_path / "b")
-    omitted = {note.split(": ")[1] for note in created.notes}
-    assert omitted >= {"1 credential", "1 snapshot (monday)", "1 locked old version"}
-    assert b'"format":1,' in next((tmp_path / "b/backups").iterdir()).read_bytes()
-
-    for name, version in (("same", 5), ("newer", 6)):
-        new = await clusters.start(name, version=version)
-        assert "this backup has format 1" in (await restore(new, tmp_path / "b")).notes[0]
-        assert await new.read("/worm/file") == b"second"
-        assert (await new.stat("/worm/file")).object_lock == (await old.stat("/worm/file")).object_lock
 
 
 class FailingClient(AsyncClient):

@@ -21,11 +21,19 @@ from raftfs.copying.backup.archive.store import BackupDirectory, object_path
 from raftfs.copying.backup.creating.base_backup import BaseBackup
 from raftfs.copying.replication import follow
 from raftfs.models.buckets import HistoryPolicy
-from raftfs.server.state.commands import Prune, SetClock, SwitchFormat
+from raftfs.server.state.commands import Prune, SetClock
 from tests.copying.backup.builders import read_local_files
-from tests.copying.backup.operations import REJECTIONS, TOP_LEVEL, change_randomly, passes_verification, restore
+from tests.copying.backup.operations import (
+    REJECTIONS,
+    TOP_LEVEL,
+    change_randomly,
+    extract_format_1_backup,
+    passes_verification,
+    restore,
+)
 from tests.copying.portable.conftest import Clusters
 from tests.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
+from tests.system.upgrades.recorded_data import CONTENTS
 
 
 def describe_backup(directory: Path) -> dict[str, Any]:
@@ -276,26 +284,21 @@ async def test_deleted_object_is_noticed_and_fetched_again(client: AsyncClient, 
 
 
 async def test_full_comparison_is_explained(clusters: Clusters, client: AsyncClient, backups: Backups) -> None:
-    old = await clusters.start("old", version=5, cluster_id="test")
+    old = await clusters.start("old", cluster_id="test")
     await old.write("/file", b"old")
     assert (await backup.create(old, backups.path)).full_reason == ""
-    assert "requires data format 6" in (await backup.create(old, backups.path)).full_reason
     await client.write("/file", b"new")
     assert "rolled back or replaced" in (await backup.create(client, backups.path)).full_reason
     await backups.add_and_compare()
 
 
-async def test_backup_in_format_1_provides_the_data_for_the_next_one(tmp_path: Path) -> None:
-    async with InProcessCluster(tmp_path / "old", nodes=1, version=5) as cluster, AsyncClient(cluster.urls[0]) as fs:
-        backups = Backups(fs, tmp_path / "b")
-        await fs.write("/small", b"small")
-        await fs.write("/large", bytes(70_000))
-        await backup.create(fs, backups.path)
-        await cluster.nodes["n1"].service.proposer.propose(SwitchFormat(5, 6))
-        await fs.rename("/small", "/moved")
-        created = await backup.create(fs, backups.path)
-        assert (created.full_reason, created.new_bytes) == ("the previous backup has an older format", 0)
-        await backups.add_and_compare()
+async def test_backup_in_format_1_provides_the_data_for_the_next_one(clusters: Clusters, tmp_path: Path) -> None:
+    fs = await clusters.start("new", cluster_id="recorded")
+    backups = Backups(fs, extract_format_1_backup(tmp_path))
+    for name in ("inline", "chunk"):
+        await fs.write(f"/moved-{name}", CONTENTS[f"/files/{name}"])
+    assert (await backup.create(fs, backups.path)).new_bytes == 0
+    await backups.add_and_compare()
     assert passes_verification(backups.path)
 
 

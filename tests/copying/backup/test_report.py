@@ -12,7 +12,6 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
 from raftfs.errors import Conflict, InvalidRequest
-from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 
 async def reports(client: AsyncClient) -> list[dict[str, Any]]:
@@ -54,9 +53,3 @@ async def test_deferred_report_keeps_the_age_and_the_cluster_of_its_backup(clien
     assert found["destination"].endswith("nightly")
     assert found["revision"] == done.backup.revision
     assert found["age_s"] > 86000
-
-
-async def test_backup_of_an_older_format_succeeds_silently(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
-        await backup.create(client, tmp_path / "nightly")
-    assert "dashboard" not in caplog.text

@@ -298,9 +298,8 @@ async def test_rules_stay_paused_until_resumed_and_then_stay_active(clusters: Cl
     assert not await write_and_read_pause()
 
 
-@pytest.mark.parametrize(("source_format", "target_format"), [(6, 6), (5, 6), (6, 5), (5, 5)])
-async def test_mirror_converges_and_revokes(clusters: Clusters, source_format: int, target_format: int) -> None:
-    source, target = await clusters.start("a", source_format), await clusters.start("b", target_format)
+async def test_mirror_converges_and_revokes(clusters: Clusters) -> None:
+    source, target = await clusters.start("a"), await clusters.start("b")
     await write_files(source)
     await write_files(target)
     token = await source.admin.tokens.create("app", ["reader:/team"], expires_s=3600)
@@ -334,21 +333,21 @@ async def test_mirror_converges_and_revokes(clusters: Clusters, source_format: i
         await app.read("/team/plan")
 
 
-async def test_older_clusters_report_what_they_cannot_do(clusters: Clusters) -> None:
-    old = await clusters.start("a", 5)
-    await write_files(old)
-    await old.shares.create("/team")
+async def test_administrator_of_a_directory_is_told_what_it_cannot_do(clusters: Clusters) -> None:
+    root = await clusters.start("a")
+    await write_files(root)
+    limited = await clusters.connect(root, await root.admin.tokens.create("limited", ["admin:/site"]))
     omissions = Omissions()
-    assert (await read_configuration(old, omissions)).links is None
-    await skip_counters(old, (await read_configuration(old, Omissions())).counters, omissions)
+    assert (await read_configuration(limited, omissions, ["links"])).links is None
+    await skip_counters(limited, (await read_configuration(root, Omissions())).counters, omissions)
     wanted = Configuration(rules=[RulesRecord(path="/site", rules=[RULE])])
-    await write_configuration(old, wanted, omissions, replace=True, pause_rules=True)
+    await write_configuration(limited, wanted, omissions, replace=True, pause_rules=True)
     assert [line.partition(":")[0] for line in omissions.lines()] == [
-        "1 share link (/team)",
+        "1 configuration section (links)",
         "2 counters (revision, fencing token)",
         "1 lifecycle configuration (/site)",
     ]
-    assert [rule.enabled for rule in (await old.admin.lifecycle.show("/site")).rules] == [False]
+    assert [rule.enabled for rule in (await root.admin.lifecycle.show("/site")).rules] == [False]
 
 
 async def test_poller_exports_again_only_after_a_change(clusters: Clusters) -> None:
@@ -380,9 +379,8 @@ async def test_export_continues_across_pages(clusters: Clusters) -> None:
     assert [one.path for one in found.quotas] == names[-1:]
 
 
-@pytest.mark.parametrize("target_format", [5, 6])
-async def test_actions_are_copied_or_reported_but_never_dropped(clusters: Clusters, target_format: int) -> None:
-    source, target = await clusters.start("a"), await clusters.start("b", target_format)
+async def test_actions_are_copied(clusters: Clusters) -> None:
+    source, target = await clusters.start("a"), await clusters.start("b")
     await source.admin.tokens.create("app", ["get,put,below:/team"])
     await source.admin.bindings.create("ci", "sso", "groups", "ci", ["put:/team"])
     omissions = await copy(await export(source), target)
@@ -391,7 +389,4 @@ async def test_actions_are_copied_or_reported_but_never_dropped(clusters: Cluste
         for one in (*await target.admin.tokens.list(), *await target.admin.bindings.list())
         for grant in one.grants
     ]
-    if target_format == 6:
-        assert (copied, omissions) == (["get,put,below", "put"], [])
-    else:
-        assert (copied, len(omissions)) == ([], 2)
+    assert (copied, omissions) == (["get,put,below", "put"], [])

@@ -427,11 +427,3 @@ async def test_only_an_administrator_imports_and_a_reader_exports_only_its_paths
         with pytest.raises(errors.Forbidden):
             await owner._commit(plain)
     await assert_history(root, records)
-
-
-async def test_older_data_format_is_reported(clusters: Clusters) -> None:
-    client = await clusters.start("a", version=5)
-    with pytest.raises(errors.UpgradeUnfinished):
-        await anext(export_versions(client))
-    with pytest.raises(errors.UpgradeUnfinished):
-        await write(client, [version(1, is_current=True)])

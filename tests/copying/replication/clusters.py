@@ -1,4 +1,4 @@
-"""In-process clusters that tests can roll back, upgrade, restore and fill up."""
+"""In-process clusters that tests can roll back, restore and fill up."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -9,7 +9,7 @@ from raftfs.client import AsyncClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying import backup
 from raftfs.copying.replication import ScheduledRateLimit, follow
-from raftfs.server.state.commands import SwitchFormat
+from raftfs.copying.replication.target import Standby
 from tests.copying.replication.standby_checker import read_tree, wait_for_status
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
@@ -49,7 +49,7 @@ class ClusterFactory(AsyncExitStack):
         log = self._clusters[client][0].log
         log.entries, log.term = old.log.entries[:log_length], old.log.term + 1
         log.catch_up("n1")
-        await asyncio.sleep(0.002)  # in format 4, only their timestamps distinguish the new changes from the lost ones
+        await asyncio.sleep(0.002)  # for an old marker, only timestamps tell the new changes from the lost ones
         return client
 
     async def restored(self, site: AsyncClient, name: str) -> AsyncClient:
@@ -61,16 +61,18 @@ class ClusterFactory(AsyncExitStack):
         source.close()
         return client
 
-    async def upgrade(self, site: AsyncClient, version: int = 5) -> None:
-        switch = SwitchFormat(version - 1, version, str(id(site)).encode())
-        await self._clusters[site][0].nodes["n1"].service.proposer.propose(switch)
-
     def set_full(self, site: AsyncClient, is_full: bool = True) -> None:
         """Use up a cluster's free space except for its reserve, or free the space again."""
         node = self._clusters[site][0].nodes["n1"]
         node.service.context.space.measure()
         node.volume.free_bytes = 0 if is_full else 2**39
         node.service.context.space.measure()
+
+
+async def strip_marker(target: AsyncClient) -> None:
+    """Leave the standby a marker as data format 4 stored it: without the source's identity and timeline."""
+    standby = await Standby.load(target)
+    await standby.commit(standby.copy_marker_with(source_identity=None, timeline=None, version_cursor=None))
 
 
 async def read_files(site: AsyncClient) -> dict[str, bytes]:

@@ -286,7 +286,7 @@ async def test_advice_frees_space_on_a_full_target(operator, clusters, pair, cap
 
 @scenario_for(advice.too_full_to_promote_error, (0, 1, 2))
 async def test_advice_frees_space_for_a_promotion(operator, clusters):
-    a, b = await clusters.new("a"), await clusters.new("b", version=4)
+    a, b = await clusters.new("a"), await clusters.new("b")
     await a.write("/d/large", bytes(range(256)) * 2000, parents=True)
     await catch_up((a, b), ["/d"])
     await interrupt_large_change(a, b, "/d")
@@ -338,12 +338,12 @@ async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, p
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("is_legacy", [False, True])
+@pytest.mark.parametrize("is_old_marker", [False, True])
 @scenario_for(advice.source_mismatch_error, (0,))
-async def test_advice_reseeds_a_bucket_from_a_different_source(operator, clusters, provider, is_legacy):
+async def test_advice_reseeds_a_bucket_from_a_different_source(operator, clusters, provider, is_old_marker):
     staging, production = await clusters.new("a", "/f", "/staging"), await clusters.new("a", "/f", "/invoice")
     await fill_bucket(operator, production, "--once")
-    if is_legacy:
+    if is_old_marker:
         record = json.loads(provider.objects[MARKER].data)
         del record["marker"]["source_identity"], record["marker"]["timeline"]
         with provider.connect() as bucket:

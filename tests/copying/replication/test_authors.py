@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
@@ -113,15 +111,6 @@ async def test_an_undo_after_failover_covers_replicated_changes_but_not_the_init
     assert {one.path for one in done.changes if one.result == "skipped"} == {"/old", *old}
 
 
-@pytest.mark.deep
-async def test_clusters_of_format_4_replicate_without_authors(clusters: ClusterFactory):
-    new, old = await clusters.new("a", "/f", auth=True), await clusters.new("b", version=4, auth=True)
-    third = await clusters.new("c", auth=True)
-    await follow(new, old, once=True)
-    await follow(old, third, once=True)
-    assert await authors(third) == {"/f": None}, "the replicator is not the author"
-
-
 async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: ClusterFactory, tmp_path: Path):
     site = await clusters.new("a", auth=True)
     ann, bob = await users(clusters, site, "ann", "bob")
@@ -140,6 +129,5 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
     assert (await authors(fresh))["/copy"] == "root"
 
     (writer,) = await users(clusters, await clusters.new("c", auth=True), "writer")
-    for client, author in (writer, "writer"), (await clusters.new("d", version=4), None):
-        assert "not restored: 3 authors" in "".join((await backup.restore(client, source)).notes)
-        assert set((await authors(client)).values()) == {author}
+    assert "not restored: 3 authors" in "".join((await backup.restore(writer, source)).notes)
+    assert set((await authors(writer)).values()) == {"writer"}

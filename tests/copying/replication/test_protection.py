@@ -101,7 +101,6 @@ async def test_locks_in_a_partly_replicated_directory_are_read_again_only_where_
         return await source.admin.retention.list(path, **options)
 
     standby = await Standby.load(target)
-    standby.copies_versions = True
     async with AsyncClient(source.options.endpoints) as recording:
         recording.admin.retention.list = record
         replicator = ObjectLockMatcher(SourceReader(recording, BandwidthLimiter([]), 1), standby)
@@ -270,35 +269,3 @@ async def test_policies_are_replicated_on_request_for_whole_buckets(clusters):
         assert await target.shares.list() == [
             one for one in await source.shares.list() if one.type == "public" and one.path != "/part"
         ]
-
-
-async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplog):
-    source, target = await clusters.new("a", "/worm/f"), await clusters.new("b", version=4)
-    await source.admin.retention.enable("/worm")
-    await source.admin.retention.hold("/worm/f", True)
-    await source.shares.create("/worm", public=True, listing=False)
-    await source.admin.cluster.set_settings({"snapshot_every_s": 86_400})
-    await source.snapshots.create("locked", expires_s=600, locked=True)
-    await catch_up((source, target), extras=["policies", "settings"])
-    assert await read_files(target) == await read_files(source)
-    assert [one.name for one in await target.snapshots.list()] == ["locked"]
-    for what in (
-        "object lock configuration (/worm)",
-        "snapshot lock (locked)",
-        "cluster settings",
-        "public share (/worm)",
-    ):
-        assert what in caplog.text
-    await clusters.upgrade(target)
-    await catch_up((source, target))
-    assert await locks(target) == await locks(source)
-
-
-async def test_source_with_format_4_leaves_the_configuration_of_the_standby_alone(clusters):
-    source, target = await clusters.new("a", "/d/f", version=4), await clusters.new("b")
-    await catch_up((source, target))
-    await target.admin.lifecycle.set("/d", [RULE])
-    await target.admin.retention.enable("/d")
-    await target.admin.cluster.set_cors(["*"])
-    await catch_up((source, target), extras=["policies", "settings"])
-    assert ((await target.admin.lifecycle.show("/d")).rules, await target.admin.cluster.cors()) == ([RULE], ["*"])

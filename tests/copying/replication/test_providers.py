@@ -11,7 +11,7 @@ from raftfs.client import Slice
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.copying.replication import read_status
 from raftfs.copying.replication.bucket import follow_to_bucket, read_record
-from raftfs.copying.replication.bucket.object_headers import legacy_metadata_headers
+from raftfs.copying.replication.bucket.object_headers import unverified_metadata_headers
 from tests.copying.replication.bucket_targets import LARGE, MEDIUM, catch_up, provider, random_bytes, source, target  # noqa: F401
 from tests.copying.replication.fake_s3_provider import (
     MARKER,
@@ -87,7 +87,7 @@ async def test_corrupt_object_from_an_earlier_release_is_not_used_as_a_copy_sour
     provider.conditions = "ignored"
     written = await source.write("/a", random_bytes(1, LARGE))
     await catch_up(source, target)
-    form = legacy_metadata_headers(await RemoteTree(source, written.revision).entry("/a"))
+    form = unverified_metadata_headers(await RemoteTree(source, written.revision).entry("/a"))
     headers = {f"x-amz-meta-{name}": text for name, text in form["Metadata"].items()}
     provider.objects["a"] = S3Object(other := random_bytes(2, LARGE), headers, etag_of(other))
     await source.rename("/a", "/b")

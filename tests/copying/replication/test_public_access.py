@@ -9,6 +9,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient, Transaction
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN
 from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote
 from raftfs.copying.replication.target import Standby
 from tests.copying.replication.clusters import interrupt_large_change
@@ -144,7 +145,7 @@ async def test_one_run_does_not_publish_files_that_were_deleted_during_it(sites)
     assert await is_readable(target, "/site/slow")
 
 
-@pytest.mark.parametrize("formats", [(9, 9), (9, 10), (10, 9), (10, 10)], ids=str)
+@pytest.mark.parametrize("formats", [(SERVED_FORMAT_MIN, FORMAT_VERSION), (FORMAT_VERSION, SERVED_FORMAT_MIN)], ids=str)
 async def test_standby_converges(clusters, formats):
     source = await clusters.new("a", "/site/old", version=formats[0], auth=True)
     target = await clusters.new("b", version=formats[1], auth=True)
@@ -169,8 +170,8 @@ async def test_standby_converges(clusters, formats):
         assert await is_readable(target, path) == await is_readable(source, path), path
 
 
-async def test_shares_of_a_source_with_format_5_arrive_beside_its_policy(clusters):
-    source = await clusters.new("a", "/site/policy/f", "/site/shared/f", "/site/private", version=5, auth=True)
+async def test_shares_arrive_beside_the_policy(clusters):
+    source = await clusters.new("a", "/site/policy/f", "/site/shared/f", "/site/private", auth=True)
     target = await clusters.new("b", auth=True)
     statement = {
         "Effect": "Allow",

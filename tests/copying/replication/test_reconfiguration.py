@@ -66,10 +66,9 @@ async def test_promoted_standby_restarts_replication_only_if_empty_and_given_oth
         await catch_up((source, target), ["/teem"])
 
 
-@pytest.mark.parametrize("version", [4, 5])
-async def test_reseeding_preserves_the_old_files_and_snapshots(clusters, version):
-    old, new = await clusters.new("a", "/old", version=version), await clusters.new("c", "/new", version=version)
-    target = await clusters.new("b", version=version)
+async def test_reseeding_preserves_the_old_files_and_snapshots(clusters):
+    old, new = await clusters.new("a", "/old"), await clusters.new("c", "/new")
+    target = await clusters.new("b")
     await old.snapshots.create("monday")
     await catch_up((old, target))
     await catch_up((new, target), reseed=True)

@@ -11,13 +11,12 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
-from raftfs.copying.replication import fail_back, follow, read_status, switch_over
+from raftfs.copying.replication import fail_back, read_status, switch_over
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.copying.replication import bucket_targets
 from tests.copying.replication.bucket_targets import provider, random_bytes, target  # noqa: F401
 from tests.copying.replication.site_contents import LONG, write_long_path
 from tests.copying.replication.standby_checker import catch_up, read_tree
-from tests.fault_injection.in_memory.cluster import InProcessCluster
 
 # ruff: noqa: F811
 
@@ -82,13 +81,6 @@ async def test_command_reports_skipped_files_and_failback_tolerates_them(sites):
     await source.write("/late", b"late")
     await catch_up((standby, source), await fail_back(standby, source))
     assert await standby.read("/late") == b"late"
-
-
-async def test_standby_with_format_4_explains_why_it_cannot_skip_files(sites, tmp_path):
-    await write_long_path(sites[0])
-    async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as standby:
-        with pytest.raises(errors.InvalidPath, match="finish the upgrade of the target"):
-            await follow(sites[0], standby, once=True)
 
 
 async def test_later_changes_do_not_build_on_a_version_that_was_skipped(sites, impatient, tmp_path):

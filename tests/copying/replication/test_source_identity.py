@@ -1,4 +1,4 @@
-"""A standby replicates only from the cluster and the timeline that its marker names, in both data formats."""
+"""A standby replicates only from the cluster and the timeline that its marker names."""
 
 import asyncio
 
@@ -17,21 +17,23 @@ from raftfs.copying.replication import (
     read_status,
     switch_over,
 )
-from tests.copying.replication.clusters import read_files
+from tests.copying.replication.clusters import read_files, strip_marker
 from tests.copying.replication.standby_checker import catch_up, read_tree, wait_for_status
 
-FORMATS = pytest.mark.parametrize("formats", [(5, 5), (4, 5), (5, 4), (4, 4)])
+MARKERS = pytest.mark.parametrize("is_old_marker", [False, True])
 
 
 @pytest.mark.sample(1)
-@FORMATS
-async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clusters, formats):
-    older = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
-    source = await clusters.new("files", "/invoice", "/letter", version=formats[0])
-    target = await clusters.new("standby", version=formats[1])
+@MARKERS
+async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clusters, is_old_marker):
+    older = await clusters.new("files", "/invoice", "/s1", "/s2")
+    source = await clusters.new("files", "/invoice", "/letter")
+    target = await clusters.new("standby")
     await catch_up((source, target))
-    empty = await clusters.new("files", version=formats[0])
-    newer = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
+    if is_old_marker:
+        await strip_marker(target)
+    empty = await clusters.new("files")
+    newer = await clusters.new("files", "/invoice", "/s1", "/s2")
     before = await read_status(target)
     for other in (older, empty, newer):
         for options in ({}, {"compare": True}, {"delete_before": True}):
@@ -62,25 +64,26 @@ async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_
             await work
 
 
-async def test_format_4_marker_gets_identity_and_timeline_after_the_upgrade(clusters):
-    source, target = await clusters.new("files", "/f", version=4), await clusters.new("standby", version=4)
+async def test_old_marker_gets_identity_and_timeline(clusters):
+    source, target = await clusters.new("files", "/f"), await clusters.new("standby")
     await catch_up((source, target))
-    for site in (source, target):
-        assert (await read_status(target)).marker.source_identity is None
-        await clusters.upgrade(site)
-        await catch_up((source, target))
+    await strip_marker(target)
+    assert (await read_status(target)).marker.source_identity is None
+    await catch_up((source, target))
     marker = (await read_status(target)).marker
     assert marker.source_identity == (await source.admin.cluster.status()).identity is not None
     assert marker.bookmark == await source.history.bookmark()
 
 
 @pytest.mark.sample(1)
-@FORMATS
-async def test_replication_from_a_source_that_lost_changes_requires_compare(clusters, formats):
-    original = await clusters.new("files", "/kept", version=formats[0])
-    target, saved = await clusters.new("standby", version=formats[1]), clusters.log_length(original)
+@MARKERS
+async def test_replication_from_a_source_that_lost_changes_requires_compare(clusters, is_old_marker):
+    original = await clusters.new("files", "/kept")
+    target, saved = await clusters.new("standby"), clusters.log_length(original)
     await original.write("/lost", b"only at the target")
     await catch_up((original, target))
+    if is_old_marker:
+        await strip_marker(target)
     source = await clusters.rolled_back(original, saved)
     for path in ("/same revision", "/later revision", "/last"):
         with pytest.raises(errors.Diverged, match="has lost changes that the target already replicated"):

@@ -207,19 +207,16 @@ async def test_a_switchover_leaves_both_clusters_with_the_same_histories(sites):
 
 
 async def test_a_standby_of_an_earlier_release_catches_up(clusters):
-    source, target = await clusters.new("a"), await clusters.new("b", version=5)
+    source, target = await clusters.new("a"), await clusters.new("b")
     await source.buckets.create("docs", versioning="Enabled")
     await write_history(source, "/docs/plan")
     await source.write("/docs/single", b"only version")
     await catch_up((source, target))
-    assert "version history" in await left_out(target)
-    await clusters.upgrade(target, 6)
-    assert "version history" in await left_out(target)
-    await catch_up((source, target))
     await assert_same_histories(source, target)
 
-    standby = await Standby.load(target)  # as when a replicator of release 0.2.0 takes over for a while
+    standby = await Standby.load(target)  # as a replicator of release 0.2.0 left it
     await standby.commit(standby.copy_marker_with(version_cursor=None))
+    assert "version history" in await left_out(target)
     await source.history.delete(
         "/docs/plan", version_ids=[(await source.history.list("/docs/plan")).versions[-1].version_id]
     )

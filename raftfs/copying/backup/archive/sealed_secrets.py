@@ -6,15 +6,12 @@ A host that chooses the recipients could choose its own key, and therefore needs
 
 import base64
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.http.request import Request
 from raftfs.common import encryption
-from raftfs.copying.backup.capabilities import is_admin
 from raftfs.copying.portable.configuration import (
     SECTIONS,
     decode_configuration,
@@ -24,6 +21,7 @@ from raftfs.copying.portable.configuration import (
 )
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
+from raftfs.copying.portable.permissions import is_admin
 from raftfs.errors import Forbidden, InvalidRequest
 from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SealedSecrets
 
@@ -49,7 +47,7 @@ async def read_sealed_configuration(
 
 
 def _seal(secrets: Configuration, recipients: Sequence[str]) -> SealedSecrets:
-    if secrets.tokens is None or secrets.is_legacy:
+    if secrets.tokens is None or secrets.is_partial:
         raise Forbidden(
             "--recipient requires admin:/, because this machine then reads the secrets. To back them up with "
             "reader:/, set backup_recipients in the configuration of the nodes instead",
@@ -64,11 +62,8 @@ def _seal(secrets: Configuration, recipients: Sequence[str]) -> SealedSecrets:
 
 
 async def _fetch_from_node(client: AsyncClient) -> SealedSecrets | None:
-    with suppress(*legacy.NO_SEALED_SECRETS):
-        sealed = await client._fetch_json(Request("GET", "/v1/backups/secrets"), SealedSecrets)
-        if sealed.recipients:
-            return sealed
-    return None
+    sealed = await client._fetch_json(Request("GET", "/v1/backups/secrets"), SealedSecrets)
+    return sealed if sealed.recipients else None
 
 
 def unseal(sealed: SealedSecrets, identity: Path, omissions: Omissions) -> Configuration:

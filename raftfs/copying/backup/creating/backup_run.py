@@ -7,7 +7,7 @@ A full comparison is the case in which the whole tree counts as changed. In both
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing, closing, suppress
+from contextlib import aclosing, closing
 from dataclasses import dataclass
 from typing import BinaryIO, Final, TypeAlias
 
@@ -15,20 +15,17 @@ import msgspec
 
 import raftfs
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import run_in_thread
 from raftfs.common import encryption, paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.copying.backup.archive import format_1, manifest
+from raftfs.copying.backup.archive import manifest
 from raftfs.copying.backup.archive.bundle_catalog import BundledChunkCatalog
 from raftfs.copying.backup.archive.manifest import (
     BodyLine,
     ChunksLine,
     CorruptSegment,
-    DirectoryLine,
-    FileLine,
     HeaderLine,
     ManifestWriter,
     SectionName,
@@ -57,7 +54,6 @@ from raftfs.models.configuration import SnapshotRecord
 
 _Lines: TypeAlias = list[tuple[str, BodyLine]]  # each with its path
 
-_OLD_CLUSTER: Final = "listing changes requires data format 6 and upgraded frontends"
 _OLD_BASE: Final = "the previous backup has an older format"
 _DIVERGED: Final = "the store was rolled back or replaced"
 _UNSEALED: Final = "a backup was interrupted, or the backup directory was modified or copied"
@@ -104,26 +100,19 @@ class BackupRun:
         self._full_reason = ""
         self._earlier: list[EarlierBackup] = []
         self._parent: EarlierBackup | None = None  # the newest one of the store's history
-        self.can_serve_as_base = False
 
     async def run(self, cluster_id: str, earlier: list[EarlierBackup]) -> Created:
         """``earlier`` holds the previous backups on which this one may be based, newest first."""
         self._earlier = earlier
-        cursor = None
-        with suppress(*legacy.NO_CHANGE_LISTS):
-            # It precedes everything that this backup reads, so the next one misses no change.
-            cursor = await read_latest_cursor(self._client)
-        self.can_serve_as_base = cursor is not None
+        # The cursor precedes everything that this backup reads, so the next one misses no change.
+        cursor = await read_latest_cursor(self._client)
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.history.bookmark()
             self._parent = await find_base_backup(self._client, earlier)
             name, head = await self._build_header(cluster_id, mark, cursor, earlier, self._parent)
             writer = ManifestWriter(self._file, head)
             try:
-                if head.format == 1:
-                    await self._back_up_in_format_1(writer)
-                else:
-                    await self._back_up_everything(writer)
+                await self._back_up_everything(writer)
             except CorruptData, InvalidRequest, NotFound, Pruned:  # a rollback can look like any of these
                 await self._check_not_diverged(mark)
                 raise
@@ -145,7 +134,7 @@ class BackupRun:
         self,
         cluster_id: str,
         mark: Bookmark,
-        cursor: str | None,
+        cursor: str,
         earlier: list[EarlierBackup],
         base: EarlierBackup | None,
     ) -> tuple[str, HeaderLine]:
@@ -163,9 +152,8 @@ class BackupRun:
             history = base.header.history
         elif earlier:  # the store has diverged
             history = name
-        # An older cluster may still be rolled back to a release that reads only format 1.
         return name, HeaderLine(
-            format=1 if cursor is None else manifest.FORMAT,
+            format=manifest.FORMAT,
             cluster_id=cluster_id,
             revision=self._revision,
             created_ms=now_ms,
@@ -183,19 +171,6 @@ class BackupRun:
             raise Diverged(
                 "the store was rolled back or replaced during the backup, so no backup was added: run it again"
             ) from None
-
-    async def _back_up_in_format_1(self, writer: ManifestWriter) -> None:
-        def write(lines: _Lines) -> None:
-            for _, line in lines:
-                writer.add(recorder.complete(line) if isinstance(line, DirectoryLine | FileLine) else line)
-            writer.flush()
-
-        self._full_reason = _OLD_CLUSTER
-        with closing(format_1.ProtectionRecorder()) as recorder:
-            await recorder.load(self._client, self._revision, self._omissions)
-            export = await self._prepare_full_comparison()
-            await self._back_up_tree(export.subtree(paths.ROOT), write)
-            recorder.report_unrecorded_locks(self._omissions)
 
     async def _back_up_everything(self, writer: ManifestWriter) -> None:
         # The configuration has no revisions, so it is read as soon as possible after the revision was chosen.

@@ -7,7 +7,6 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -56,7 +55,6 @@ class ChunkSaver:
         self._target = target
         self._catalog = catalog
         self._concurrency = concurrency
-        self._reads_batches = True  # until the server turns out to be too old
         self.new_objects = 0
         self.new_bytes = 0
 
@@ -122,7 +120,7 @@ class ChunkSaver:
         found = {one.digest: one.file.data[one.offset : one.stop] for one in batch if one.file.data is not None}
 
         async def read_together(group: list[_MissingChunk]) -> None:
-            if self._reads_batches and len(group) > 1:
+            if len(group) > 1:
                 found.update(await self._read_ranges(group))
 
         async def read_alone(part: _MissingChunk) -> None:
@@ -140,11 +138,7 @@ class ChunkSaver:
             "paths": "/".join(part.file.path for part in group),
             "ranges": ".".join(f"{part.file.revision}-{part.offset}-{part.length}" for part in group),
         }
-        try:
-            body = await self._client._transport.send(Request("GET", "/v1/export/ranges", query=query), read_response)
-        except legacy.NO_RANGE_EXPORT:
-            self._reads_batches = False
-            return {}
+        body = await self._client._transport.send(Request("GET", "/v1/export/ranges", query=query), read_response)
         found = {}
         at = 0
         for part in group:

@@ -60,7 +60,7 @@ class BucketOptions(NamedTuple):
 
 
 class BucketRestore:
-    """Requires ``admin:/`` and data format 6. Call ``inspect_cluster``, ``run`` and ``raise_if_anything_failed``."""
+    """Requires ``admin:/``. Call ``inspect_cluster``, ``run`` and ``raise_if_anything_failed``."""
 
     def __init__(
         self, client: AsyncClient, contents: BackupContents, root: Root, omissions: Omissions, options: BucketOptions

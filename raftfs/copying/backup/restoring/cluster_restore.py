@@ -76,7 +76,7 @@ class ClusterOptions(NamedTuple):
 
 
 class ClusterRestore:
-    """Requires ``admin:/`` and data format 6. Call ``inspect_cluster`` first."""
+    """Requires ``admin:/``. Call ``inspect_cluster`` first."""
 
     def __init__(
         self, client: AsyncClient, contents: BackupContents, omissions: Omissions, options: ClusterOptions

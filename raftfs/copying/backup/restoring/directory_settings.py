@@ -1,5 +1,5 @@
 """The configuration that accompanies a ``FileRestore``: bucket settings, history policies, lifecycle rules and object
-lock. It uses ordinary requests, which older clusters and the administrators of directories can make, and it keeps
+lock. It uses ordinary requests, which the administrators of directories can make, and it keeps
 what a directory already has. Every step can be repeated."""
 
 import shlex
@@ -19,7 +19,7 @@ from raftfs.copying.backup.locks import add_protection, missing_protection
 from raftfs.copying.backup.restoring.version_restore import describe_missing_locks, lock_in_force
 from raftfs.copying.backup.tree_comparison import BackupClusterPair, Root, current_tree, matches_backup
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.errors import Forbidden, InvalidRequest, NotFound, ObjectLocked, TooLarge, UpgradeUnfinished
+from raftfs.errors import Forbidden, InvalidRequest, NotFound, ObjectLocked, TooLarge
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.configuration import HistoryPolicyRecord, LockRecord, PathRecord, RulesRecord
 
@@ -132,7 +132,7 @@ class SettingsRestorer:
             for path, lock in self._select(configuration.locks):
                 await self._enable_object_lock(path, lock)
             await for_each(self.locked_files(), self._lock_file, min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX))
-        except (Forbidden, InvalidRequest, ObjectLocked, UpgradeUnfinished) as error:
+        except (Forbidden, InvalidRequest, ObjectLocked) as error:
             raise type(error)(
                 f"all files are restored, but their object lock is not: {error.detail}. Repeat the restore once that "
                 "is resolved, or without object lock"
@@ -151,7 +151,7 @@ class SettingsRestorer:
                 await self._client.admin.history_policies.set(path, policy)
             elif (await self._client.admin.history_policies.show(path)).policy != policy:
                 self._omissions.add("history policy", _KEPT, path)
-        except (Forbidden, InvalidRequest, NotFound, UpgradeUnfinished) as error:
+        except (Forbidden, InvalidRequest, NotFound) as error:
             self._omissions.add("history policy", error.detail, path)
 
     async def _restore_rules(self, path: str, record: RulesRecord) -> None:
@@ -167,7 +167,7 @@ class SettingsRestorer:
                     self._omissions.add("lifecycle configuration", _KEPT, path)
                 return
             await self._client.admin.lifecycle.set(path, disabled)
-        except (Forbidden, InvalidRequest, NotFound, TooLarge, UpgradeUnfinished) as error:
+        except (Forbidden, InvalidRequest, NotFound, TooLarge) as error:
             self._omissions.add("lifecycle configuration", error.detail, path)
             return
         if ids := [rule.id for rule in record.rules if rule.enabled]:
@@ -204,7 +204,7 @@ class SettingsRestorer:
             self._omissions.add("lock", self._without_lock, path)
 
     async def _note_active_rules(self) -> None:
-        with suppress(Forbidden, UpgradeUnfinished):
+        with suppress(Forbidden):
             for lifecycle in await self._client.admin.lifecycle.list():
                 path = lifecycle.path
                 targets = (root.target for root in self._roots)

@@ -13,7 +13,6 @@ from typing import Final, Literal, TypeAlias
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
@@ -62,7 +61,7 @@ _Batch: TypeAlias = list[tuple[BackupClusterPair, EntryLine]]
 
 class FileRestore:
     """Restores the ``roots`` of the tree that ``read_tree`` yields. With ``is_full``, the cluster must have nothing
-    else. ``keeps_authors`` requires ``admin:/`` and data format 5."""
+    else. ``keeps_authors`` requires ``admin:/``."""
 
     def __init__(
         self,
@@ -107,8 +106,7 @@ class FileRestore:
     ) -> StoreRevision:
         """Restore and verify the files, and return the revision at which they were verified. ``preview`` is called for
         each entry, and then ``prepare`` before the first write."""
-        with suppress(*legacy.OLD_FRONTEND):
-            self._locked_directories = {one.path: one.mode for one in await self._client.admin.retention.show_all()}
+        self._locked_directories = {one.path: one.mode for one in await self._client.admin.retention.show_all()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
@@ -169,7 +167,7 @@ class FileRestore:
         if item.author is not None and self._may_keep_authors:
             self._keeps_authors = True
         elif item.author is not None and self._is_full:
-            self._omissions.add("author", "that requires admin:/ and data format 5", pair.path)
+            self._omissions.add("author", "that requires admin:/", pair.path)
         if item.public:  # the cluster may lack the restrictions that limited it
             self._omissions.add("public-read ACL", "only a complete restore makes anything public", pair.path)
         if isinstance(item, DirectoryLine):

@@ -9,7 +9,6 @@ from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import run_in_thread
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
-from raftfs.copying.backup.capabilities import Capabilities
 from raftfs.copying.backup.restoring.directory_settings import SettingsRestorer
 from raftfs.copying.backup.restoring.file_restore import Existing, FileRestore
 from raftfs.copying.backup.restoring.version_restore import warn_of_compliance_mode
@@ -25,6 +24,7 @@ class PathOptions(NamedTuple):
     existing: Existing
     object_lock: bool | None
     concurrency: int
+    is_admin: bool
     is_full: bool = False
     """The path is the root, and the cluster must have nothing else."""
     snapshot_revision: int | None = None
@@ -38,14 +38,12 @@ class PathRestore:
         client: AsyncClient,
         contents: BackupContents,
         roots: list[Root],
-        cluster: Capabilities,
         omissions: Omissions,
         options: PathOptions,
     ) -> None:
         self._client = client
         self._contents = contents
         self._roots = roots
-        self._cluster = cluster
         self._omissions = omissions
         self._options = options
         self._settings = SettingsRestorer(
@@ -63,7 +61,7 @@ class PathRestore:
             self._omissions,
             existing=options.existing,
             is_full=options.is_full,
-            keeps_authors=options.is_full and self._cluster.takes_authors,
+            keeps_authors=options.is_full and options.is_admin,
         )
         revision = await files.run(self._preview, self._prepare, report, options.concurrency)
         await self._settings.restore(options.concurrency)
@@ -98,7 +96,7 @@ class PathRestore:
             await self._options.before_writing()
         if self._options.object_lock:
             await run_in_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
-        if not self._cluster.takes_versions:
+        if not self._options.is_admin:
             return
         # Applications may have stored the lost cluster's revisions as ETags, and as the version IDs of older gateways.
         is_new_cluster = self._has_version_ids and await self._client.revision() < self._contents.info.revision

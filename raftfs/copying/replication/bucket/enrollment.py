@@ -12,7 +12,7 @@ from raftfs.common.disk.file_attributes import MTIME
 from raftfs.copying.replication import advice
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.bucket.marker import MARKER_NAME, MarkerRecord, StoredStandbyMarker, load_record
-from raftfs.copying.replication.bucket.object_headers import legacy_metadata_headers
+from raftfs.copying.replication.bucket.object_headers import unverified_metadata_headers
 from raftfs.copying.replication.bucket.objects import object_key_for_path, path_for_object_key
 from raftfs.copying.replication.bucket.requests import Bucket
 from raftfs.copying.replication.source_check import file_versions_at, verify_source
@@ -142,7 +142,7 @@ class BucketReplicationSetup:
                 is_empty = False
                 versions = await file_versions_at(source, path_for_object_key(self._bucket, key))
                 if versions and (head := await self._bucket.head(key)) is not None:
-                    times = {legacy_metadata_headers(one)["Metadata"].get(MTIME) for one in versions} - {None}
+                    times = {unverified_metadata_headers(one)["Metadata"].get(MTIME) for one in versions} - {None}
                     if head["Metadata"].get(MTIME) in times:
                         return True
         return is_empty

@@ -15,7 +15,7 @@ from raftfs.errors import BadAnswer, NotFound, PreconditionFailed
 from raftfs.models.replication import FailedPath, Marker
 
 MARKER_NAME: Final = ".raftfs-follow.json"
-_LEGACY_SKIPPED_MAX: Final = 100  # earlier releases recorded no more skipped files than this
+_UNCOUNTED_SKIPPED_MAX: Final = 100  # earlier releases recorded no more skipped files than this
 
 
 class MarkerRecord(BaseModel):
@@ -36,7 +36,7 @@ class MarkerRecord(BaseModel):
             FailedPath(path=path, reason=reason[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
             for path, reason in self.left_out.items()
         ]
-        if self.left_out_files is None and len(entries) >= _LEGACY_SKIPPED_MAX:
+        if self.left_out_files is None and len(entries) >= _UNCOUNTED_SKIPPED_MAX:
             entries += [FailedPath(path=root, reason="more files may have been skipped") for root in roots]
         return SkippedFileList(roots, entries)
 

@@ -43,7 +43,7 @@ def content_digest(entry: TreeEntry) -> str:
     return blake3(b"2" + msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
 
 
-def legacy_digest(entry: TreeEntry) -> str:
+def unverified_digest(entry: TreeEntry) -> str:
     """Return the digest that earlier releases stored. If the provider does not enforce copy conditions, an object with
     this digest may contain the bytes of another file."""
     return blake3(msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
@@ -71,9 +71,9 @@ def build_metadata_encodings(entry: TreeEntry) -> MetadataEncodings:
     return MetadataEncodings(complete, _encode_metadata_headers(essential, kind, checksum))
 
 
-def legacy_metadata_headers(entry: TreeEntry) -> Headers:
+def unverified_metadata_headers(entry: TreeEntry) -> Headers:
     return _encode_metadata_headers(
-        _mtime_metadata(entry) | entry.metadata, entry.content_type or "", legacy_digest(entry)
+        _mtime_metadata(entry) | entry.metadata, entry.content_type or "", unverified_digest(entry)
     )
 
 

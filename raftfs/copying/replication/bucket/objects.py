@@ -26,8 +26,8 @@ from raftfs.copying.replication.bucket.object_headers import (
     Headers,
     content_digest,
     headers_match,
-    legacy_digest,
     stored_digest,
+    unverified_digest,
 )
 from raftfs.copying.replication.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.copying.replication.bucket.verification import contents_match
@@ -108,7 +108,7 @@ class ObjectWriter:
         if head is not None and not await self._is_existing_object_intact(version, head, verify=verify):
             head = None
         if head and any(
-            headers_match(head, form) for form in (*forms.complete, object_headers.legacy_metadata_headers(new))
+            headers_match(head, form) for form in (*forms.complete, object_headers.unverified_metadata_headers(new))
         ):
             return None
         origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
@@ -130,7 +130,7 @@ class ObjectWriter:
     async def _is_existing_object_intact(self, version: ObjectToWrite, head: Headers, *, verify: bool) -> bool:
         """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
         new = version.entry
-        if stored_digest(head) not in (content_digest(new), legacy_digest(new)):
+        if stored_digest(head) not in (content_digest(new), unverified_digest(new)):
             return not verify
         if head.get("ContentLength", new.size) != new.size:
             return False
@@ -150,15 +150,15 @@ class ObjectWriter:
         if head is None:
             return None
         same: TreeEntry | None = new
-        if stored_digest(head) not in (content_digest(new), legacy_digest(new)) and since is not None:
+        if stored_digest(head) not in (content_digest(new), unverified_digest(new)) and since is not None:
             with suppress(Pruned):
                 same = await RemoteTree(self._reader.source, since).entry(old_path)
         if same is None:
             return None
-        is_legacy = stored_digest(head) == legacy_digest(same)
+        is_unverified = stored_digest(head) == unverified_digest(same)
         is_usable = (
             await self._bucket.enforces_copy_precondition(MARKER_NAME)
-            if is_legacy
+            if is_unverified
             else stored_digest(head) == content_digest(same)
         )
         return CopySource(key, head, chunks_with_offsets(same.chunks)) if is_usable else None

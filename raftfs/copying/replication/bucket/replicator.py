@@ -11,8 +11,8 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.api.leases import HeldLease
+from raftfs.client.format_check import require_served_format
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common.paths import StorePath, is_inside
 from raftfs.common.revisions import StoreRevision
@@ -72,13 +72,13 @@ async def follow_to_bucket(
     chosen, reader = normalize_roots(roots), SourceReader(source, BandwidthLimiter(rates), jobs)
     replicator = _BucketReplicator(reader, bucket, chosen, accepts_loss=compare)
     name, enrollment = f"{REPLICATOR_LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}", replicator.enrollment
+    await retry_until_result(lambda: require_served_format(source))
     until = await retry_until_result(source.revision) if once else None
-    with suppress(*legacy.OLD_FRONTEND):
-        if await retry_until_result(lambda: _has_rules_or_locks(source, chosen)):
-            log.warning(
-                "old versions, lifecycle rules and object lock are not replicated to a bucket: set versioning, "
-                "rules and locks at its provider"
-            )
+    if await retry_until_result(lambda: _has_rules_or_locks(source, chosen)):
+        log.warning(
+            "old versions, lifecycle rules and object lock are not replicated to a bucket: set versioning, "
+            "rules and locks at its provider"
+        )
 
     async def attempt() -> MarkerRecord | None:
         if replicator.accepts_loss:

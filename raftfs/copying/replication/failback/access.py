@@ -235,7 +235,7 @@ def _stricter_policies(user: TokenRecord, other: TokenRecord, ours: Configuratio
 
 def _is_importable(change: Change, theirs: Configuration, ours: Configuration) -> bool:
     """A cluster rejects a user whose policies mean something else there, and the rejection would delete the user."""
-    if theirs.is_legacy or ours.is_legacy:  # such records lack fields, and would replace complete ones
+    if theirs.is_partial or ours.is_partial:  # such records lack fields, and would replace complete ones
         return False
     if change.section != "tokens":
         return True

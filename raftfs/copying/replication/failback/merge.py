@@ -22,7 +22,6 @@ from raftfs.copying.replication.failback.trees import has_become_private, is_sam
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
 from raftfs.copying.replication.files.etags import is_same_except_etag
-from raftfs.copying.replication.target import has_format_6, read_status
 from raftfs.errors import (
     AlreadyExists,
     DirectoryNotEmpty,
@@ -33,7 +32,6 @@ from raftfs.errors import (
     NotFound,
     ObjectLocked,
     PreconditionFailed,
-    UpgradeUnfinished,
 )
 from raftfs.models import Author
 from raftfs.models.transactions import RemoveOperation, TransactionResult
@@ -62,15 +60,11 @@ class FailbackMerge:
         self._name = name
         self._trees = selection.trees
         self._old_tree, self._common, self._promoted = selection.trees
-        self._keeps_authors = False
-        self._has_format_6 = False
         self._checked_buckets = set[str]()
         self.unmerged = set[str]()
         self.incomplete = set[str]()
 
     async def run(self, roots: Sequence[str]) -> None:
-        self._keeps_authors = (await read_status(self._promoted)).identity is not None  # needs format 5
-        self._has_format_6 = await has_format_6(self._promoted)
         for root in roots:
             await self._merge_tree(root)
 
@@ -121,7 +115,7 @@ class FailbackMerge:
         if is_selected:
             await self._warn_of_deleted_bucket(new.path)
             await self._merge_directory(new, old)
-        if self._selection.remainder is None and self._has_format_6 and buckets.is_bucket_path(new.path):
+        if self._selection.remainder is None and buckets.is_bucket_path(new.path):
             await self._restrict_public_access(new, old)
 
     async def _restrict_public_access(self, new: TreeEntry, old: TreeEntry | None) -> None:
@@ -134,8 +128,7 @@ class FailbackMerge:
         log.warning("%s restricted public access to %s: did so on the other cluster too", self._name, new.path)
 
     async def _commit(self, txn: Transaction, author: Author | TreeAuthor | None) -> TransactionResult:
-        if self._keeps_authors:
-            txn._attribute_to(author)
+        txn._attribute_to(author)
         return await self._promoted._commit(txn)
 
     async def _remove(self, operation: RemoveOperation) -> None:
@@ -235,7 +228,7 @@ class FailbackMerge:
             await self._commit(txn, new.author)
             theirs = await self._promoted.stat(new.path)
             keys = [key for key in before.keys() | new.metadata.keys() if theirs.metadata.get(key) == before.get(key)]
-            if self._has_format_6 and buckets.is_bucket_path(new.path):
+            if buckets.is_bucket_path(new.path):
                 changed = [key for key in keys if new.metadata.get(key) != before.get(key)]
                 await self._merge_bucket_settings(new, changed)
                 keys = [key for key in keys if key not in buckets.RESERVED_KEYS]
@@ -266,7 +259,7 @@ class FailbackMerge:
         try:
             if old is not None and self._common is not None and await is_same_ignoring_chunking(new, self._common, old):
                 return
-            is_new_version = self._has_format_6 and (old is None or old.version_id != new.version_id)
+            is_new_version = old is None or old.version_id != new.version_id
             version_id = new.version_id if is_new_version else None
             while True:
                 try:
@@ -324,7 +317,7 @@ class FailbackMerge:
         try:
             present = (await self._promoted.stat(path, at=StoreRevision(revision))).object_lock
             await add_protection(self._promoted, path, revision, present, lock)
-        except (InvalidRequest, NotFound, ObjectLocked, UpgradeUnfinished) as error:
+        except (InvalidRequest, NotFound, ObjectLocked) as error:
             log.warning("%s is merged without its object lock: %s", path, error.detail)
 
     async def _choose_destination_path(self, now: RemoteTree, path: str, attempt: int) -> str:

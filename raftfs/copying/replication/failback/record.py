@@ -12,7 +12,7 @@ from raftfs.errors import Conflict
 from raftfs.models.replication import FollowStatus, Progress
 
 PATH_CHARACTERS_MAX: Final = 32 * 1024  # for each list, because the record is part of a transaction
-_KEY: Final = "failback"  # in ``Progress.copies``, because a node of release 0.4.0 would drop a new field
+_KEY: Final = "failback"  # in ``Progress.copies``
 
 
 class Choice(msgspec.Struct, frozen=True, tag="choice"):

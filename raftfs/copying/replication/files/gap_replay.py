@@ -42,7 +42,7 @@ class GapReplay:
     ``retained`` and ``kept`` are as in ``split_into_batches``."""
 
     def __init__(
-        self, reader: SourceReader, target: Standby, goal: StoreRevision, retained: int, kept: Sequence[str] | None
+        self, reader: SourceReader, target: Standby, goal: StoreRevision, retained: int, kept: Sequence[str]
     ) -> None:
         self._reader = reader
         self._target = target

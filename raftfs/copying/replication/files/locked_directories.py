@@ -3,9 +3,8 @@ locks of its own, or keep those that an administrator has lifted at the source."
 
 import logging
 from collections.abc import AsyncGenerator
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 
-from raftfs.client.api import legacy
 from raftfs.client.api.admin.object_lock import Retention
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree
@@ -26,9 +25,7 @@ class ObjectLockDirectories:
 
     async def _load(self) -> list[str]:
         if self._paths is None:
-            self._paths = []
-            with suppress(*legacy.OLD_FRONTEND):
-                self._paths = [one.path for one in await Retention(self._tree.client).show_all()]
+            self._paths = [one.path for one in await Retention(self._tree.client).show_all()]
         return self._paths
 
     async def plan_removal(self, entry: TreeEntry) -> AsyncGenerator[str]:

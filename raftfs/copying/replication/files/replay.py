@@ -16,7 +16,6 @@ from raftfs.client.http.responses import read_response
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.formats import Since
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.version_export import read_histories
 from raftfs.copying.replication import feed
@@ -31,7 +30,6 @@ from raftfs.copying.replication.batch import (
     outermost_paths,
     replicated_changes,
     with_comparison_of_ids,
-    with_comparison_of_renames,
 )
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, SourceReader
@@ -56,13 +54,10 @@ _CHANGED_PATHS_MAX: Final = 5000  # above this, comparing the whole tree is fast
 
 
 async def prepare_events(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> Sequence[WatchEvent]:
-    """Return the events, changed so that applying them gives every version the source's ID and public flag."""
-    if await _renames_may_differ(reader, target, events):
-        events = [with_comparison_of_renames(event) for event in events]
-    if target.copies_versions:
-        events = await _with_harmless_markers(reader, target, events)
+    """Return the events, changed so that applying them gives every version the source's ID."""
+    events = await _with_harmless_markers(reader, target, events)
     arrivals = [one for event in events for one in event.changes if may_change_version_ids(one)]
-    if not (arrivals and target.has_format_6):
+    if not arrivals:
         return events
     versioned = []
     for bucket in {buckets.bucket_of(one.path) or one.path for one in arrivals}:
@@ -70,14 +65,6 @@ async def prepare_events(reader: SourceReader, target: Standby, events: Sequence
             if buckets.VERSIONING_KEY in (await reader.source.stat(bucket)).metadata:
                 versioned.append(bucket)
     return [with_comparison_of_ids(event, versioned) for event in events]
-
-
-async def _renames_may_differ(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> bool:
-    """Return True if a file that is moved back to where it was public becomes public in only one of the clusters."""
-    if not target.copies_public_flags or all(one.change != "renamed" for event in events for one in event.changes):
-        return False
-    formats = [(await site.admin.cluster.status()).format or 0 for site in (reader.source, target.client)]
-    return Since.PUBLIC_VERSIONS <= min(formats) < Since.ENDING_PUBLIC_ACCESS <= max(formats)
 
 
 async def _with_harmless_markers(
@@ -147,7 +134,7 @@ async def retry_skipped_files(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
         skipped = [one.path for one in target.failures().entries]
-        await target.mark_uncompared(skipped if target.copies_versions else [])
+        await target.mark_uncompared(skipped)
         await _update_subtrees_by_diff(reader, target, skipped, target.copy_marker_with(goal=None), Removers())
 
 
@@ -171,8 +158,7 @@ async def try_replay_rename_or_copy(target: Standby, change: Change, goal: Store
     assert change.source is not None
     txn = Transaction()
     repeat_change(txn, change.model_copy(update={"replaced": True}), target)
-    if target.status.identity is not None:
-        txn._attribute_to(change.author)
+    txn._attribute_to(change.author)
     with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest, ObjectLocked):  # the comparison makes up for it
         await target.commit(target.copy_marker_with(goal=goal), txn, is_hidden=True)
 
@@ -247,9 +233,8 @@ async def add_changes_to_step(
                 step.copies[entry.revision] = entry
 
     await for_each(dirty, look_up, reader.jobs)
-    if target.copies_versions:
-        copies = [one for one in items if isinstance(one, Change) and (one.change, one.type) == ("copied", "file")]
-        await for_each(copies, look_up_copy, reader.jobs)
+    copies = [one for one in items if isinstance(one, Change) and (one.change, one.type) == ("copied", "file")]
+    await for_each(copies, look_up_copy, reader.jobs)
     for at, item in enumerate(items):
         if isinstance(item, Change):
             await step.add(item)

@@ -22,7 +22,6 @@ from raftfs.copying.replication.files.contents import SourceReader, StagedConten
 from raftfs.copying.replication.files.etags import with_etag, with_etag_of
 from raftfs.copying.replication.files.locked_directories import ObjectLockDirectories
 from raftfs.copying.replication.target import Standby
-from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.models import Author, Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
@@ -53,9 +52,7 @@ class ReplicationStep:
         self.failures = target.failures()
         self._locked = ObjectLockDirectories(self.initial_tree)
         self._rewritten: set[str] = set()  # queued files that get a new version, although only their attributes differ
-        self._reads_own_history = reader.source is target.client
-        self._is_undo = self._reads_own_history and target.status.identity is not None  # reverting needs format 5
-        self._is_exact = target.copies_versions and not self._reads_own_history  # versions keep their ETags
+        self._is_undo = reader.source is target.client  # it reverts files, which need no copy of their ETags
         self._is_split = target.status.is_hidden or target.marker.revision is None  # it has several transactions
         self._queued: list[Change | EntryDiff] = []  # not in a transaction yet, because contents are fetched in groups
         self._queued_bytes = 0
@@ -80,7 +77,7 @@ class ReplicationStep:
         entry = difference.new or difference.old
         assert entry is not None, "a difference has an entry on at least one side"
         if reason := path_too_long_message(entry.path):
-            self._skip_file(entry.path, reason, InvalidPath)
+            self._skip_file(entry.path, reason)
         elif difference.new is None:
             async with aclosing(self._locked.plan_removal(entry)) as removals:
                 async for path in removals:
@@ -88,7 +85,7 @@ class ReplicationStep:
         elif entry.type == "directory":
             await self._enqueue(difference, entry.size)
         elif entry.path in self._locked.undeletable:
-            self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)
+            self._skip_file(entry.path, _UNDELETABLE_DIRECTORY)
         else:
             file = await self._prepare_file(entry, difference.old)
             await self._enqueue(difference._replace(new=file), file.size)
@@ -101,7 +98,7 @@ class ReplicationStep:
 
     async def _prepare_file(self, new: TreeEntry, old: TreeEntry | None) -> TreeEntry:
         """Return the entry that the copy of a file gets, and note whether object lock requires a new version for it."""
-        if self._is_exact:
+        if not self._is_undo:
             new = with_etag(new)
         if old is None or not await self._locked.may_forbid_attributes(new, old):
             return new
@@ -113,14 +110,7 @@ class ReplicationStep:
         self._rewritten.add(new.path)
         return new
 
-    def _skip_file(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
-        """Record a file as skipped, or raise the exception class ``kind`` if the standby's data format cannot record
-        that. Never raise while undoing a step, because promotion must succeed."""
-        if self._target.status.failures is None and not self._reads_own_history:
-            raise kind(
-                f"cannot replicate {path}: {reason}. To skip such files, finish the upgrade of the target, which needs "
-                "data format 5 to record them"
-            )
+    def _skip_file(self, path: str, reason: str) -> None:
         self.skipped += 1
         self.failures.add(path, reason)
 
@@ -132,7 +122,7 @@ class ReplicationStep:
 
     def is_replicated(self, new: TreeEntry, old: TreeEntry) -> bool:
         """Return True if the standby's entry ``old`` needs no change to be a copy of ``new``."""
-        if self._is_exact:
+        if not self._is_undo:
             new = with_etag(new)
             old = with_etag(old)
         has_same_flag = self._wants_public(new, old) == old.public
@@ -140,7 +130,7 @@ class ReplicationStep:
 
     def _has_other_id(self, new: TreeEntry, old: TreeEntry) -> bool:
         """A standby shows no IDs if it has only a part of the bucket, and so lacks its configuration."""
-        are_known = self._target.has_format_6 and new.version_id is not None and old.version_id is not None
+        are_known = new.version_id is not None and old.version_id is not None
         return are_known and new.version_id != old.version_id
 
     def _wants_public(self, new: TreeEntry, old: TreeEntry | None = None) -> bool:
@@ -159,9 +149,9 @@ class ReplicationStep:
     async def finish(self, marker: Marker) -> None:
         """Commit the last transaction together with ``marker``, which makes the whole step visible."""
         await self._stage_queued_items()
-        stored = self._target.status.failures  # None if the standby's data format cannot store any
+        stored = self._target.status.failures
         failures = None  # leaves the stored ones unchanged
-        if stored is not None and stored != self.failures.entries:
+        if stored != self.failures.entries:
             failures = self.failures.entries
         if failures:
             json_bytes = sum(len(one.model_dump_json().encode()) for one in failures)
@@ -197,7 +187,7 @@ class ReplicationStep:
             if self._needs_write(item):
                 content = next(contents)  # there is one for each of ``files``, even if it failed
                 if reason := failed.get((new.path, item.revision)):
-                    self._skip_file(new.path, reason, ChunkUnavailable)
+                    self._skip_file(new.path, reason)
                     continue
                 await self._add_file(new, content)
             else:
@@ -211,7 +201,7 @@ class ReplicationStep:
             await self._commit_partial_transaction()
 
     def _publish_reverted_file(self, entry: TreeEntry) -> None:
-        """Since data format 10, a reverted file is private, although readers have never seen it change."""
+        """A reverted file is private, although readers have never seen it change."""
         if entry.public and isinstance(self._txn.operations[-1], RevertOperation):
             self._txn.set_public(entry.path, True)
             self._attribute_to(entry.author)
@@ -223,8 +213,7 @@ class ReplicationStep:
         self._dates.append((index, entry.created_ms, entry.modified_ms))
 
     def _attribute_to(self, author: Author | TreeAuthor | None) -> None:
-        if self._target.status.identity is not None:  # needs format 5
-            self._json_bytes += self._txn._attribute_to(author)
+        self._json_bytes += self._txn._attribute_to(author)
 
     def _needs_write(self, item: EntryDiff) -> bool:
         """Return True if the item is a file that needs a new version, not only other attributes."""
@@ -236,7 +225,7 @@ class ReplicationStep:
         if new.path in self._rewritten or self._has_other_id(new, old):
             return True
         has_same_id = new.version_id == old.version_id and new.version_id not in (None, NULL_ID)
-        if has_same_id and self._target.has_format_6:
+        if has_same_id:
             return False
         return old.modified_ms != new.modified_ms
 
@@ -311,11 +300,11 @@ class ReplicationStep:
             await self._commit_if_transaction_full(1, json_bytes)
             self._txn.compose(path, content, content_type=kind, metadata=metadata, parents=True, public=public)
             self._composed_files += 1
-        if self._target.has_format_6 and new.version_id:
+        if new.version_id:
             self._txn.set_version_id(new.version_id)
-        if self._is_exact and is_replicated(path, self._target.locked_at_source):
+        if not self._is_undo and is_replicated(path, self._target.locked_at_source):
             self._txn.set_imported(new.created_ms, new.modified_ms)  # it gets the source's lock instead of the default
-        if self._is_exact and file_record(new).loses_etag:
+        if not self._is_undo and file_record(new).loses_etag:
             self._target.lost_etags += 1
         self._file_bytes += new.size
 
@@ -342,7 +331,7 @@ def repeat_change(txn: Transaction, change: Change, target: Standby) -> None:
         public = change.public and target.may_publish(change.path)
         txn.copy(change.source, change.path, replace=change.replaced, parents=True, public=public)
     is_directory_copy = change.change == "copied" and change.type == "directory"
-    if target.has_format_6 and change.version_id and not is_directory_copy:
+    if change.version_id and not is_directory_copy:
         txn.set_version_id(change.version_id)
 
 

@@ -15,14 +15,12 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api import legacy
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting, decode_versioning, is_bucket_path
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
-from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.replication.batch import (
     SINGLE_ENTRY_KINDS,
@@ -38,7 +36,7 @@ from raftfs.copying.replication.files.directory_times import copy_all_directory_
 from raftfs.copying.replication.history.version_comparison import VersionComparison
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.copying.replication.target import Standby
-from raftfs.errors import Forbidden, NotFound, Pruned, Unavailable
+from raftfs.errors import NotFound, Pruned, Unavailable
 from raftfs.models import Change
 from raftfs.models.replication import VersionChanges
 
@@ -76,39 +74,18 @@ class _Changed:
 
 
 class VersionReplicator:
-    """``omissions``: why no versions are replicated, if that is so. ``has_backlog``: ``advance`` has more to do."""
+    """``has_backlog``: ``advance`` has more to do."""
 
     def __init__(self, reader: SourceReader, target: Standby) -> None:
         self._reader = reader
         self._target = target
-        self.omissions = Omissions()
         self.has_backlog = False
         self._missing_retried_s = -math.inf
         self._surplus_retried_s = -math.inf
 
-    async def check_support(self) -> None:
-        """Set ``Standby.copies_versions`` once both clusters allow it."""
-        target = self._target
-        if target.copies_versions:
-            return
-        self.omissions = Omissions()
-        for site, client in (("source", self._reader.source), ("target", target.client)):
-            try:
-                await read_changes(client)
-            except legacy.NO_CHANGE_LISTS:
-                reason = f"old versions need data format 6: finish the upgrade of the {site} and its frontends"
-            except Forbidden:
-                reason = f"old versions need the permission reader:/ at the {site}"
-            else:
-                continue
-            for root in target.marker.paths:
-                self.omissions.add("version history", reason, root)
-            return
-        target.copies_versions = target.status.progress is not None
-
     @property
     def needs_start(self) -> bool:
-        return self._target.copies_versions and VersionCursor.of(self._target.marker) is None
+        return VersionCursor.of(self._target.marker) is None
 
     async def start(self) -> None:
         """Call this after a comparison of the trees. If there is no cursor yet, schedule all versions."""
@@ -142,7 +119,7 @@ class VersionReplicator:
         target = self._target
         self.has_backlog = False
         cursor = VersionCursor.of(target.marker)
-        if not target.copies_versions or cursor is None:
+        if cursor is None:
             return
         versioned = outermost_paths(versioned)
         changed = _Changed()

@@ -39,12 +39,10 @@ from raftfs.errors import (
     Conflict,
     CorruptData,
     InvalidRequest,
-    NoSuchRoute,
     NotFound,
     ObjectLocked,
     PreconditionFailed,
     Pruned,
-    UpgradeUnfinished,
 )
 from raftfs.models import Version
 from raftfs.models.replication import WithheldEntry, WithheldPage
@@ -400,10 +398,4 @@ async def _iter_groups(client: AsyncClient, top: str) -> AsyncGenerator[dict[str
 
 
 async def _read_page(client: AsyncClient, query: dict[str, str]) -> list[WithheldEntry]:
-    try:
-        return (await client._fetch_json(Request("GET", "/v1/follow/withheld", query=query), WithheldPage)).entries
-    except NoSuchRoute:
-        raise UpgradeUnfinished(
-            "this release cannot restore withheld versions completely: upgrade the cluster's nodes and frontends",
-            outcome="not_applied",
-        ) from None
+    return (await client._fetch_json(Request("GET", "/v1/follow/withheld", query=query), WithheldPage)).entries
