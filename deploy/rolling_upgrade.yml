@@ -8,6 +8,9 @@
 # The hosts' Python is python.tar.gz beside the wheel; `make wheels` builds both. Afterwards put the new raftfs_wheel into
 # the inventory. A new data format makes the upgrade irreversible once the last member has restarted. Run with --check
 # first: it says whether that applies, and how to postpone it.
+#
+# If the cluster's data format is older than that of the previous release, a rolling upgrade is impossible, and the playbook
+# changes nothing. With -e raftfs_allow_downtime=true, it then stops all members, and starts them with the new release.
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
@@ -33,6 +36,19 @@
 
 - name: Install the new release next to the running one
   ansible.builtin.import_playbook: plays/configure.yml
+
+- name: Stop all members if a rolling upgrade is impossible
+  hosts: raftfs_nodes
+  strategy: linear
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Stop the node
+      ansible.builtin.systemd_service:
+        name: raftfs-node.service
+        state: stopped
+      when: raftfs_needs_downtime | bool
 
 - name: Activate the new release with a rolling restart
   ansible.builtin.import_playbook: plays/roll.yml

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftfs.client import AsyncClient
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN
 from raftfs.errors import Conflict, DeadlineExceeded, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.interfaces.csi.kubernetes import Kubernetes, KubernetesError
 from raftfs.models import ClusterStatus
@@ -19,6 +20,7 @@ Report = Callable[[str], None]
 
 _WITNESS_COPIES: Final = 2
 _WITNESS_PAGE: Final = "docs/operations/kubernetes.md#install-with-a-witness"
+_DOWNTIME_PAGE: Final = "docs/operations/kubernetes-maintenance.md#upgrade-with-downtime"
 
 
 async def prepare(
@@ -80,7 +82,7 @@ async def check_upgrade(
     witness: str | None = None,
 ) -> str:
     """Return why the release may be updated to consist of ``pods`` and the pod ``witness``, or raise Conflict.
-    ``options`` are the arguments of ``client``. A cluster without a quorum passes, because the upgrade may be its
+    ``options`` are the arguments of ``client``. A lost quorum is no obstacle, because the upgrade may be its
     repair."""
     status = await _read_best_status(options)
     if status is None:
@@ -104,6 +106,7 @@ async def check_upgrade(
         )
     if members_only:
         return "every member keeps its pod"
+    require_served_format(status)
     if not status.quorum:
         return "the cluster has no quorum, so a restart cannot make it less available"
     # Kubernetes restarts the last pod first, whatever the state of the others, and then waits for it.
@@ -115,6 +118,28 @@ async def check_upgrade(
             "--no-hooks or checkUpgrade=false"
         ) from None
     return "the members can be restarted one at a time"
+
+
+def require_served_format(status: ClusterStatus) -> None:
+    """Raise Conflict if the first restarted member would never become ready, because of the cluster's data format."""
+    if not status.format or status.format >= SERVED_FORMAT_MIN:
+        return
+    oldest_release = min((member.formats.max for member in status.members if member.formats), default=0)
+    if oldest_release >= FORMAT_VERSION:  # all run this release already, and the upgrade may let them switch
+        return
+    if oldest_release >= SERVED_FORMAT_MIN:
+        without_downtime = (
+            "The members have postponed the switch: remove auto_switch from members.config with the present chart and "
+            f"image, and wait until `raftfs cluster status` shows format {SERVED_FORMAT_MIN}. Then upgrade."
+        )
+    else:
+        without_downtime = "To avoid downtime, upgrade one release at a time, and let each switch the format."
+    raise Conflict(
+        f"the cluster has data format {status.format}, but this release serves requests only from format "
+        f"{SERVED_FORMAT_MIN} on, so a rolling upgrade would take the cluster down. {without_downtime} Alternatively, "
+        "create a backup, remove any auto_switch with the present chart, delete the StatefulSets of the members (their "
+        f"volumes stay), and upgrade again. That cannot be undone; see {_DOWNTIME_PAGE}"
+    )
 
 
 async def _read_best_status(options: Mapping[str, Any]) -> ClusterStatus | None:

@@ -4,22 +4,54 @@ from __future__ import annotations
 
 import re
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-_FORMAT = re.compile(rb"^FORMAT_VERSION\b[^=\n]*= (\d+)", re.MULTILINE)
-
 
 def newest_format(wheel: str, base: str) -> int:
-    """Return the newest data format that a wheel supports. ``base`` completes a relative path.
+    """Return the newest data format that a wheel supports. ``base`` completes a relative path."""
+    found = _read_constant(wheel, base, "FORMAT_VERSION")
+    if found is None:
+        raise ValueError(f"{wheel} names no data format. Set raftfs_wheel to a wheel of raftfs.")
+    return found
 
-    It reads the source, because the controller may lack the libraries to run it. The module differs by release."""
+
+def oldest_served_format(wheel: str, base: str) -> int:
+    """Return the oldest data format in which the nodes of a wheel serve requests. Up to 0.7.0, that is the first."""
+    return _read_constant(wheel, base, "SERVED_FORMAT_MIN") or 1
+
+
+def _read_constant(wheel: str, base: str, constant: str) -> int | None:
+    """Read the source, because the controller may lack the libraries to run it. The module differs by release."""
+    assignment = re.compile(rf"^{constant}\b[^=\n]*= (\d+)".encode(), re.MULTILINE)
     with zipfile.ZipFile(Path(base, Path(wheel).expanduser())) as archive:
         for name in archive.namelist():
-            if name.endswith(".py") and (found := _FORMAT.search(archive.read(name))):
+            if name.endswith(".py") and (found := assignment.search(archive.read(name))):
                 return int(found[1])
-    raise ValueError(f"{wheel} names no data format. Set raftfs_wheel to a wheel of raftfs.")
+    return None
+
+
+def downtime_advice(status: Mapping[str, Any], served: int) -> str:
+    """Name the ways to upgrade a cluster whose format is older than ``served``, the oldest that the wheel serves."""
+    problem = (
+        f"No changes were made. The cluster has data format {status['format']}, but this release serves requests only "
+        f"from format {served} on, so a rolling upgrade would take the cluster down."
+    )
+    supported = [member["formats"]["max"] for member in status["members"] if member["formats"]]
+    if min(supported, default=0) >= served:
+        without_downtime = (
+            "The members have postponed the switch: remove auto_switch from raftfs_node_settings, run site.yml with "
+            f"the present raftfs_wheel, and wait until `raftfs cluster status` shows format {served}. Then upgrade."
+        )
+    else:
+        without_downtime = "To avoid downtime, upgrade one release at a time, and let each switch the format."
+    with_downtime = (
+        "Alternatively, stop all members at once: run backup.yml with the present raftfs_wheel, remove any auto_switch "
+        "from raftfs_node_settings, and run rolling_upgrade.yml with -e raftfs_allow_downtime=true. That cannot be "
+        "undone. See docs/operations/upgrade.md#upgrade-with-downtime"
+    )
+    return f"{problem} {without_downtime} {with_downtime}"
 
 
 def format_notice(present: int, newest: int, is_automatic: bool) -> str:
@@ -43,4 +75,9 @@ class FilterModule:
     """The filters, in the form that Ansible loads."""
 
     def filters(self) -> dict[str, Callable[..., Any]]:
-        return {"raftfs_format_notice": format_notice, "raftfs_newest_format": newest_format}
+        return {
+            "raftfs_downtime_advice": downtime_advice,
+            "raftfs_format_notice": format_notice,
+            "raftfs_newest_format": newest_format,
+            "raftfs_oldest_served_format": oldest_served_format,
+        }

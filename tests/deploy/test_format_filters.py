@@ -6,6 +6,7 @@ import zipfile
 
 import pytest
 
+from raftfs.compatibility import version_numbers
 from tests.support.releases import RELEASES, has_release
 from tests.support.repository import ROOT
 
@@ -19,6 +20,14 @@ def test_format_of_each_release_is_found(tmp_path, format):
     command = ["git", "archive", "--format=zip", "-0", f"--output={tmp_path}/a.whl", RELEASES[format], "raftfs"]
     subprocess.run(command, cwd=ROOT, check=True)
     assert FILTERS["newest_format"]("a.whl", str(tmp_path)) == format
+    assert FILTERS["oldest_served_format"]("a.whl", str(tmp_path)) == 1
+
+
+def test_formats_of_this_release_are_found(tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.whl", "w") as wheel:
+        wheel.write(version_numbers.__file__, "raftfs/version_numbers.py")
+    assert FILTERS["newest_format"]("a.whl", str(tmp_path)) == version_numbers.FORMAT_VERSION
+    assert FILTERS["oldest_served_format"]("a.whl", str(tmp_path)) == version_numbers.SERVED_FORMAT_MIN
 
 
 def test_wheel_without_a_format_is_rejected(tmp_path):

@@ -137,7 +137,7 @@ def check_upgrade(
         typer.Option(metavar="FILE", envvar="RAFTFS_CHECK_FRONTEND_CONFIG", help="The frontend's new configuration."),
     ] = None,
 ) -> None:
-    """Fail if an upgrade has an invalid configuration, deletes a member's pod, or could cost the quorum.
+    """Fail if an upgrade has an invalid configuration, deletes a member's pod, or could take the cluster down.
 
     The chart runs this command before each upgrade and rollback, with an --endpoint for each pod.
     """

@@ -1,6 +1,7 @@
 {{- /*
-Rejects an upgrade that has an invalid configuration, would delete the pod of a member, or would restart one member while
-another is down. A rollback is checked only for deleted pods: it may follow a rejected upgrade automatically, and stays
+Rejects an upgrade that has an invalid configuration, would delete the pod of a member, would restart one member while
+another is down, or cannot roll because the data format is too old.
+A rollback is checked only for deleted pods: it may follow a rejected upgrade automatically, and stays
 pending in Helm if it fails. Argo CD runs the upgrade check before its first sync too, so it must need no other object.
 */}}
 {{- if ne (toString .Values.checkUpgrade) "false" }}

@@ -22,6 +22,7 @@
   vars:
     raftfs_format: "{{ raftfs_status.format | default(0) }}"
     raftfs_wheel_format: "{{ raftfs_wheel | raftfs_newest_format(playbook_dir) }}"
+    raftfs_wheel_served_format: "{{ raftfs_wheel | raftfs_oldest_served_format(playbook_dir) }}"
   when: raftfs_is_formed | bool and raftfs_expects != 'reboot'
 
 - name: Validate the node configuration
