@@ -23,7 +23,7 @@ import pytest
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS
-from tests.support.releases import RELEASES
+from tests.support.releases import PREVIOUS, RELEASES
 
 FIRST_FORMAT_WITH_REPLICATION = 4
 SHORT_LOG = {"journal_segment_bytes": 65_536, "journal_segments_kept": 4}
@@ -35,9 +35,9 @@ def archive_path(format: int) -> Path:
     return Path(__file__).parent / "crashed" / f"format-{format}.tar.xz"
 
 
-def formats(*, in_ci: Container[int] = (), first: int = 1) -> list[Any]:
-    """Return the released formats from ``first`` on as pytest parameters. All but those ``in_ci`` are ``deep``."""
-    recorded = [format for format in RELEASES if format >= first]
+def formats(*, in_ci: Container[int] = (), first: int = 1, last: int = PREVIOUS) -> list[Any]:
+    """Return the released formats from ``first`` to ``last`` as pytest parameters, ``deep`` unless ``in_ci``."""
+    recorded = [format for format in RELEASES if first <= format <= last]
     return [pytest.param(format, marks=() if format in in_ci else pytest.mark.deep) for format in recorded]
 
 

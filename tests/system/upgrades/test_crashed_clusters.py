@@ -2,8 +2,9 @@
 
 import os
 import shutil
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,8 @@ from raftfs.testing import LocalCluster
 from tests.support.clusters import run_raftfs, status_or_none, wait_caught_up, wait_until
 from tests.support.host_resources import MIB
 from tests.support.http_requests import send
-from tests.support.small_disks import small_disk
+from tests.support.releases import RELEASES
+from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.system.upgrades.crashed_clusters import (
     TRANSFER_MESSAGE,
     Recording,
@@ -27,6 +29,7 @@ from tests.system.upgrades.crashed_clusters import (
 )
 
 RESERVE_BYTES = 16 * MIB
+ELECTIONS_S = 8  # lets the members try to elect a leader and to switch
 
 
 @pytest.fixture
@@ -74,7 +77,7 @@ def assert_all_reach_the_newest_format(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("image", ["lagging", "compacted"])
-@pytest.mark.parametrize("format", formats(in_ci=range(1, 11)))
+@pytest.mark.parametrize("format", formats(in_ci=RELEASES))
 def test_fsck_finds_unapplied_entries_but_no_fault(recording: Recording, image: str) -> None:
     reports = [fsck.examine(recording.folder / image / node, chunks=True) for node in ("n1", "n2", "n3")]
     assert [report.findings for report in reports] == [[], [], []]
@@ -85,7 +88,7 @@ def test_fsck_finds_unapplied_entries_but_no_fault(recording: Recording, image: 
     assert (lagging.log[1] + 1 < log_start) == (image == "compacted")
 
 
-@pytest.mark.parametrize("format", formats(in_ci=[1]))
+@pytest.mark.parametrize("format", formats())
 def test_all_members_start(cluster: LocalCluster, recording: Recording) -> None:
     recording.install("lagging", cluster)
     start_nodes(cluster, cluster.nodes)
@@ -116,7 +119,7 @@ def test_member_that_the_majority_needs_gets_a_state_transfer(cluster: LocalClus
     assert_serves_everything(cluster, ["n1", "n3"], recording, "compacted")
 
 
-@pytest.mark.parametrize("format", formats(in_ci=[5]))
+@pytest.mark.parametrize("format", formats(in_ci=[1]))
 def test_single_survivor_is_checked_and_recovered_offline(cluster: LocalCluster, recording: Recording) -> None:
     recording.install("compacted", cluster)
     cluster.start("n2", wait=False)  # writes the configuration files of all members
@@ -135,36 +138,41 @@ def allocate(file: Path, size: int) -> None:
         os.posix_fallocate(opened.fileno(), 0, size)
 
 
-@pytest.mark.parametrize("has_reserve", [True, False], ids=["reserve", "spent reserve"])
-@pytest.mark.parametrize("format", formats())
-def test_cluster_with_full_disks_serves_or_asks_for_space(
-    cluster: LocalCluster, recording: Recording, has_reserve: bool
-) -> None:
-    def serves_or_asks_for_space(node: str) -> bool:
-        if cluster.process(node) is None:
-            assert "space" in cluster.log_tail(node, 3)
-            return True
-        if status_or_none(cluster.node_urls[node]) is None:
-            return False
-        response = send(cluster.node_urls[node], "GET", "/v1/files/unchanged/inline")
-        return response.status == 200 or "space" in response.json["detail"]
-
+@contextmanager
+def started_on_full_disks(cluster: LocalCluster, recording: Recording, reserve_bytes: int) -> Iterator[None]:
     with ExitStack() as stack:
         for node in cluster.nodes:
             cluster.data_dir(node).mkdir(parents=True)
-            stack.enter_context(small_disk(cluster.data_dir(node), 160 * MIB))
+            stack.enter_context(small_disk(cluster.data_dir(node), DISK_BYTES))
         stack.callback(cluster.down)
         recording.install("lagging", cluster)
         for node in cluster.nodes:
-            if has_reserve:
-                allocate(cluster.data_dir(node) / "reserve", RESERVE_BYTES)
-            allocate(cluster.data_dir(node) / "ballast", shutil.disk_usage(cluster.data_dir(node)).free)
-        for node in cluster.nodes:
+            data_dir = cluster.data_dir(node)
+            if reserve_bytes:
+                allocate(data_dir / "reserve", reserve_bytes)
+            allocate(data_dir / "ballast", shutil.disk_usage(data_dir).free)
             cluster.start(node, wait=False)
-        wait_until("a response from each node", lambda: all(map(serves_or_asks_for_space, cluster.nodes)))
+        yield
+
+
+@pytest.mark.parametrize("format", formats())
+def test_reserve_of_a_full_disk_suffices_for_the_switch(cluster: LocalCluster, recording: Recording) -> None:
+    with started_on_full_disks(cluster, recording, RESERVE_BYTES):
+        wait_until("the switch", lambda: {active_format(cluster, node) for node in cluster.nodes} == {FORMAT_VERSION})
+        with cluster.client(cluster.node_urls["n1"]) as fs:
+            assert_whole(fs, recording, "lagging")
+
+
+@pytest.mark.parametrize("format", formats(last=SERVED_FORMAT_MIN - 1))
+def test_nodes_without_any_space_ask_for_it_and_then_switch(cluster: LocalCluster, recording: Recording) -> None:
+    with started_on_full_disks(cluster, recording, reserve_bytes=0):
+        wait_until("the nodes", lambda: all(active_format(cluster, node) for node in cluster.nodes))
+        time.sleep(ELECTIONS_S)
+        for node, url in cluster.node_urls.items():
+            response = send(url, "GET", "/v1/files/unchanged/inline")
+            assert response.status == 503
+            assert f"the disk of {node} is full" in response.json["detail"]
         for node in cluster.nodes:
             (cluster.data_dir(node) / "ballast").unlink()
-        start_nodes(cluster, cluster.nodes)
         assert_all_reach_the_newest_format(cluster)
-        with cluster.client(cluster.node_urls["n3"]) as fs:
-            assert_whole(fs, recording, "lagging")
+        assert_serves_everything(cluster, ["n3"], recording, "lagging")

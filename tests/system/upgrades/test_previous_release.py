@@ -32,6 +32,8 @@ from tests.system.upgrades.crashed_clusters import SHORT_LOG, TRANSFER_MESSAGE, 
 PREVIOUS_CLIENT = Path(__file__).with_name("previous_client.py")
 BUCKET = "versioned"
 CHUNKED_BYTES = 200_000
+FILLER_BYTES = 20_000  # small enough to be stored in the log
+FILLERS_PER_ROUND = 30
 
 
 def run_command(release: Release, *arguments: object) -> subprocess.CompletedProcess[str]:
@@ -132,9 +134,17 @@ def restart_behind_the_log(cluster: LocalCluster, node: str, release: Release | 
     """Restart a follower with ``release``, or else this code, after it has missed more than the leader's log holds."""
     cluster.stop(node)
     logged = len(cluster.log_path(node).read_text())
+    journals = [cluster.data_dir(other) / "journal" for other in cluster.nodes if other != node]
     with cluster.client() as fs:
-        for number in range(40):
-            fs.write("/filler", bytes([number]) * 20_000)
+        fs.write("/filler", b"the first missed entry")
+        needed = [segment for journal in journals for segment in journal.glob("*.segment")]
+
+        def fill_log() -> bool:
+            for _ in range(FILLERS_PER_ROUND):
+                fs.write("/filler", os.urandom(FILLER_BYTES))
+            return not any(segment.exists() for segment in needed)
+
+        wait_until("the others to drop the missed entries", fill_log)
         fs.remove("/filler")
     cluster.start(node, program=release and release.program)
     wait_until("a state transfer", lambda: TRANSFER_MESSAGE in cluster.log_path(node).read_text()[logged:])

@@ -73,7 +73,7 @@ def replicate(cluster: LocalCluster, *arguments: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("format", formats(in_ci=[1]))
+@pytest.mark.parametrize("format", formats())
 async def test_backup_restores_and_its_directory_takes_further_ones(
     recording: Recording, source: LocalCluster, tmp_path: Path
 ) -> None:
