@@ -4,6 +4,7 @@ import json
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from pathlib import Path
 from typing import Any
 
 import boto3
@@ -139,12 +140,12 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
         yield runner
 
 
-def run_page(name: str, reader: ExampleRunner) -> None:
+def run_page(name: str, reader: ExampleRunner, root: Path = ROOT) -> None:
     for require in REQUIREMENTS.get(name, ()):
         require()
     try:
         with SERVERS.get(name, nullcontext)(reader):
-            reader.run((ROOT / name).read_text(encoding="utf-8"), name)
+            reader.run((root / name).read_text(encoding="utf-8"), name)
     except ExampleFailed:
         unmount_below(reader.folder)
         reader.stop_clusters()  # free the ports for the next page
