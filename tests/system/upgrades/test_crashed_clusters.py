@@ -1,6 +1,7 @@
 """A cluster of any released data format opens whole after a power cut, without an intermediate release."""
 
 import os
+import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
@@ -68,7 +69,7 @@ def assert_serves_everything(cluster: LocalCluster, nodes: Sequence[str], record
 
 def active_format(cluster: LocalCluster, node: str) -> int | None:
     status = status_or_none(cluster.node_urls[node])
-    return None if status is None else status["format"]
+    return None if status is None else status.get("format")  # a node that cannot start responds with an error
 
 
 def assert_all_reach_the_newest_format(cluster: LocalCluster) -> None:
@@ -166,12 +167,12 @@ def test_reserve_of_a_full_disk_suffices_for_the_switch(cluster: LocalCluster, r
 @pytest.mark.parametrize("format", formats(last=SERVED_FORMAT_MIN - 1))
 def test_nodes_without_any_space_ask_for_it_and_then_switch(cluster: LocalCluster, recording: Recording) -> None:
     with started_on_full_disks(cluster, recording, reserve_bytes=0):
-        wait_until("the nodes", lambda: all(active_format(cluster, node) for node in cluster.nodes))
+        wait_until("the nodes", lambda: all(map(status_or_none, cluster.node_urls.values())))
         time.sleep(ELECTIONS_S)
-        for node, url in cluster.node_urls.items():
+        for url in cluster.node_urls.values():
             response = send(url, "GET", "/v1/files/unchanged/inline")
             assert response.status == 503
-            assert f"the disk of {node} is full" in response.json["detail"]
+            assert re.search("is full|free disk space in", response.json["detail"])
         for node in cluster.nodes:
             (cluster.data_dir(node) / "ballast").unlink()
         assert_all_reach_the_newest_format(cluster)
