@@ -46,6 +46,10 @@ class Finalizer:
         if close is not None:
             close()
 
+    def cancel(self) -> None:
+        _pending.pop(self, None)
+        self._owner = None
+
 
 class _AfterExitFunctions:
     """``atexit`` drops its references when it has called all functions, and before daemon threads stop."""

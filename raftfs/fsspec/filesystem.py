@@ -60,7 +60,7 @@ from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, park
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.private_names import require_names
-from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
+from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile, reject_write_before_removal
 from raftfs.fsspec.urls import SCHEME
 from raftfs.models import Entry
 
@@ -257,10 +257,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Call the client's write method named ``call``, or add the operation to the current transaction."""
         self._require_writable()
         running = RaftfsTransaction.current(self)
-        if running is not None:
-            getattr(running.changes, call)(*arguments, **running.take_options(options))
-        else:
+        if running is None:
             await getattr(self._client, call)(*arguments, **options)
+            return
+        getattr(running.changes, call)(*arguments, **running.take_options(options))
+        if call == "remove":
+            running.removed_at.setdefault(paths.normalize(arguments[0]), await self._client.revision())
 
     # Options
 
@@ -604,6 +606,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **options: Any
     ) -> None:
         selected = call_options.select_for_write(mode, options, call_options.WRITE)
+        reject_write_before_removal(self, self._strip_protocol(path))
         await self._apply_or_add_to_transaction("write", self._strip_target(path), value, **selected)
 
     async def _put(
@@ -641,6 +644,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if os.path.isdir(lpath):
             await self._makedirs(rpath, exist_ok=True, lease=selected.get("lease"))
             return
+        reject_write_before_removal(self, self._strip_protocol(rpath))
         if not self._intrans:
             selected["progress"] = _adapt_progress_callback(callback)
         await self._apply_or_add_to_transaction("put", lpath, self._strip_target(rpath), **selected)
@@ -651,6 +655,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Create a directory. A restrictive ``mode`` is stored, as for an uploaded one."""
         selected = call_options.select(options, call_options.CHANGE)
         path = self._strip_protocol(path)
+        reject_write_before_removal(self, path)
         metadata = modes.metadata_for_new_directory(mode)
         if not metadata or (exist_ok and await self._will_be_directory(path)):
             await self._apply_or_add_to_transaction(
@@ -781,6 +786,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     async def _replace(self, call: replacement.Call, source: str, target: str, **options: Any) -> None:
         self._require_writable()
+        reject_write_before_removal(self, target)
         running = RaftfsTransaction.current(self)
         if running is None:
             await replacement.apply(self._client, call, source, target, **options)
@@ -863,6 +869,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if kind == "r":
             return await self._client._start_reading(path, **await self._read_options(options))
         self._require_writable()
+        reject_write_before_removal(self, path)
         selected = call_options.select(options, call_options.WRITE | {"offset"})
         selected = check_write_options(kind, {"parents": True} | selected)
         running = RaftfsTransaction.current(self)

@@ -141,13 +141,15 @@ def test_close_after_a_failed_write_reports_no_success(blocking: Client, folder:
         file.close()
 
 
-async def test_async_file_that_is_never_closed_warns(fs: AsyncClient, folder: str) -> None:
+async def test_async_file_that_is_never_closed_is_reported(
+    fs: AsyncClient, folder: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     file = await fs.open(folder, "wb")
     await file.write(b"a")
     files = [file]
     del file
-    with pytest.warns(RuntimeWarning, match=f"{folder} was never closed"):
-        files.clear()
+    files.clear()
+    assert f"{folder} was never closed" in capsys.readouterr().err
 
 
 async def test_lease(fs: AsyncClient, folder: str) -> None:

@@ -268,8 +268,8 @@ def test_exception_continues_if_the_client_is_closed_first(blocking: Client, pat
         raise error
 
 
-def test_closed_generator_discards_and_logs(
-    open_file: Opener, blocking: Client, path: str, caplog: pytest.LogCaptureFixture
+def test_closed_generator_discards_and_reports(
+    open_file: Opener, blocking: Client, path: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def write_lines() -> Generator[None]:
         with contextlib.closing(open_file()) as file:
@@ -280,7 +280,7 @@ def test_closed_generator_discards_and_logs(
     lines = write_lines()
     next(lines)
     lines.close()
-    assert "GeneratorExit" in caplog.text
+    assert f"{path} was discarded, because it was closed while GeneratorExit" in capsys.readouterr().err
     assert blocking.read(path) == b"old"
     list(write_lines())
     assert blocking.read(path) == b"a\nb\n"
@@ -337,15 +337,15 @@ def test_no_frame_stays_alive(open_file: Opener) -> None:
 
 @pytest.mark.parametrize("wrap", [lambda file: file, io.BufferedWriter], ids=["text", "buffered text"])
 def test_dropped_wrapper_commits_nothing(
-    blocking: Client, server_url: str, path: str, wrap: Callable[[Any], Any]
+    blocking: Client, server_url: str, path: str, wrap: Callable[[Any], Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
     def write_without_closing(file: Any) -> None:
         io.TextIOWrapper(wrap(file), "utf-8").write("new")
 
     for fs in blocking, fsspec.filesystem("raftfs", endpoints=server_url):
         blocking.write(path, b"old")
-        with pytest.warns(RuntimeWarning, match=f"{path} was never closed"):
-            write_without_closing(fs.open(path, "wb"))
+        write_without_closing(fs.open(path, "wb"))
+        assert f"{path} was never closed" in capsys.readouterr().err
         assert blocking.read(path) == b"old"
         with fs.open(path, "wb") as file:
             write_without_closing(file)

@@ -307,7 +307,9 @@ def test_rm_and_rmdir_respect_recursive_and_maxdepth(fs: RaftfsFileSystem, folde
 
 
 @pytest.mark.parametrize("size", [10, 12_000_000])
-def test_written_data_becomes_visible_only_on_a_successful_close(fs: RaftfsFileSystem, folder: str, size: int) -> None:
+def test_written_data_becomes_visible_only_on_a_successful_close(
+    fs: RaftfsFileSystem, folder: str, size: int, capsys: pytest.CaptureFixture[str]
+) -> None:
     path, data = f"{folder}/deep/f", os.urandom(size)
     with fs.open(path, "wb") as file:
         file.write(data)
@@ -329,8 +331,8 @@ def test_written_data_becomes_visible_only_on_a_successful_close(fs: RaftfsFileS
         gc.collect()
 
     for mode, options in (("wb", {}), ("w", {}), ("wb", {"compression": "gzip"})):
-        with pytest.warns(RuntimeWarning, match="never closed"):
-            write_without_closing(mode, **options)
+        write_without_closing(mode, **options)
+        assert f"{path} was never closed" in capsys.readouterr().err
     assert fs.cat_file(path) == data
     assert fs.checksum(path) == file.entry.revision
 

@@ -71,8 +71,10 @@ def test_task_that_outlives_a_transaction(fs: RaftfsFileSystem, folder: str) -> 
         inherited.run(fs.pipe_file, f"{folder}/late", b"")
 
 
-def test_transaction_that_is_never_ended_warns(fs: RaftfsFileSystem, folder: str) -> None:
+def test_transaction_that_is_never_ended_is_reported(
+    fs: RaftfsFileSystem, folder: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     contexts = [contextvars.Context()]
     contexts[0].run(fs.start_transaction).changes.mkdir(f"{folder}/lost")
-    with pytest.warns(ResourceWarning, match="never ended"):
-        contexts.clear()
+    contexts.clear()
+    assert f"never ended, so its change of {folder}/lost" in capsys.readouterr().err

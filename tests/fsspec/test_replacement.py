@@ -5,6 +5,7 @@ from contextlib import nullcontext
 from pathlib import PurePosixPath
 
 import pytest
+from fsspec.asyn import sync
 
 from raftfs import errors
 from raftfs.fsspec import RaftfsFileSystem
@@ -58,7 +59,7 @@ def test_source_that_becomes_a_directory_replaces_none(fs: RaftfsFileSystem, fol
     fs.mv(f"{folder}/day", table)
     with ThreadPoolExecutor(1) as rival:
         rival.submit(fs.rm, f"{folder}/day").result()
-        rival.submit(fs.mkdir, f"{folder}/day").result()
+        rival.submit(sync, fs.loop, fs.client.mkdir, f"{folder}/day").result()  # as another process would
     with pytest.raises(errors.PreconditionFailed):
         fs.end_transaction()
     assert fs.find(table) == [f"{table}/day/old"]

@@ -8,7 +8,7 @@ import io
 from typing import Any, Final, cast
 
 from raftfs.client.api.file_objects.open_files import AsyncWriter
-from raftfs.client.api.file_objects.unwinding import OutlivesDroppedWrapper, warn_never_closed
+from raftfs.client.api.file_objects.unwinding import OutlivesDroppedWrapper, UnclosedReport, is_silent
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
@@ -46,6 +46,7 @@ class RawWriter(UploadStream):
         self._thread = runtime.thread
         self._writer = writer
         self.entry: Entry | None = None
+        self.report = UnclosedReport(name)
 
     def close(self) -> None:
         if self.closed:
@@ -66,6 +67,7 @@ class RawWriter(UploadStream):
 
     def abort(self, *, wait: bool = True) -> None:
         """Discard everything that was written. ``wait``: block until the upload has stopped."""
+        self.report.dismiss()
         if self.closed:
             return
         super().close()
@@ -76,14 +78,14 @@ class RawWriter(UploadStream):
             self._thread.spawn(self._writer.abort())
 
     def __del__(self) -> None:
-        _discard_unclosed(self, self)
+        _discard_unclosed(self)
 
 
-def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
-    """Abort a writable file that is garbage collected without ``close``, and emit a warning."""
+def _discard_unclosed(raw: Any) -> None:
+    """Report and abort a writable file that is garbage collected without ``close``."""
     if isinstance(raw, RawWriter) and not raw.closed:
+        raw.report.send()
         raw.abort(wait=False)
-        warn_never_closed(raw.name, file)
 
 
 class _AtomicWriteMixin(OutlivesDroppedWrapper, io.IOBase):
@@ -113,12 +115,14 @@ class _AtomicWriteMixin(OutlivesDroppedWrapper, io.IOBase):
         self._stream.abort()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if is_silent(kind):
+            self._stream.report.send()
         if kind is not None:
             self.abort()
         self.close()
 
     def __del__(self) -> None:
-        _discard_unclosed(self, getattr(self, "_stream", None))  # missing if ``__init__`` failed
+        _discard_unclosed(getattr(self, "_stream", None))  # missing if ``__init__`` failed
 
 
 class WritableFile(_AtomicWriteMixin, io.BufferedWriter):

@@ -152,15 +152,17 @@ def test_exception_in_the_with_block_discards_written_data(blocking: Client, fol
 
 @pytest.mark.parametrize("size", [10, 5_000_000])
 @pytest.mark.parametrize("mode", ["wb", "w"])
-def test_unclosed_file_is_discarded_with_a_warning(blocking: Client, folder: str, size: int, mode: str) -> None:
+def test_unclosed_file_is_discarded_with_a_warning(
+    blocking: Client, folder: str, size: int, mode: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     def drop_without_closing() -> None:
         file = blocking.open(f"{folder}/f", mode, parents=True)  # type: ignore[call-overload]
         file.write(b"x" * size if mode == "wb" else "x" * size)
         del file
         gc.collect()
 
-    with pytest.warns(RuntimeWarning, match="never closed"):
-        drop_without_closing()
+    drop_without_closing()
+    assert f"{folder}/f was never closed" in capsys.readouterr().err
     assert not blocking.exists(f"{folder}/f")
 
 

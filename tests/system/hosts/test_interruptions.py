@@ -72,9 +72,8 @@ def test_interrupted_start_of_a_client_leaves_no_thread(launcher: Launcher) -> N
 def test_exit_raises_nothing_in_daemon_threads(launcher: Launcher, first: str) -> None:
     script = f"""
         {first}
-        import fsspec, pickle, threading, time, warnings, raftfs
+        import fsspec, pickle, sys, threading, time, warnings, raftfs
         from raftfs.client.finalizers import Finalizer
-        warnings.filterwarnings("ignore", ".*was never closed")
         warnings.filterwarnings("ignore", "unclosed transport")  # the exit may interrupt a connection attempt
         Finalizer(raftfs, lambda: time.sleep(0.5))  # runs last, and gives the threads time to fail
         fs = raftfs.connect()
@@ -101,5 +100,7 @@ def test_exit_raises_nothing_in_daemon_threads(launcher: Launcher, first: str) -
         ):
             threading.Thread(target=repeat, args=[call], daemon=True).start()
         time.sleep(0.3)
+        sys.stderr = sys.stdout
     """
-    launcher.run_script(script)
+    (error,) = launcher.run_script(script).splitlines()
+    assert error.startswith(f"raftfs: error: {launcher.path}/b was never closed")

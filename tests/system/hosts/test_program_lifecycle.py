@@ -87,14 +87,14 @@ def test_client_without_a_thread_fails_inside_another_event_loop(launcher: Launc
 
 def test_unclosed_client_discards_its_uploads_at_exit(launcher: Launcher, cluster: LocalCluster) -> None:
     script = """
-        import raftfs, warnings
-        warnings.filterwarnings("ignore", ".*was never closed")
+        import raftfs, sys
         fs = raftfs.connect()
         file = fs.open(PATH, "wb")
         while not fs.admin.uploads.list():
             file.write(bytes(2**20))
+        sys.stderr = sys.stdout
     """
-    launcher.run_script(script)
+    assert f"{launcher.path} was never closed" in launcher.run_script(script)
     with cluster.client() as fs:
         assert fs.admin.uploads.list() == []
 

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, Literal, Self, TypeAlias, cast
 
-from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded, warn_never_closed
+from raftfs.client.api.file_objects.unwinding import UnclosedReport, UnwindingDetector, is_silent, raise_for_discarded
 from raftfs.client.argument_types import check_type
 from raftfs.client.http.body import Body, Bytes
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
@@ -44,6 +44,15 @@ class WrittenFile(OpenFile):
     def __init__(self, path: str) -> None:
         self._path = path
         self._unwinding = UnwindingDetector()
+
+    async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if is_silent(kind):
+            self._report_unclosed()
+        await super().__aexit__(kind, *rest)
+
+    def _report_unclosed(self) -> None:
+        if not self._is_closed():
+            UnclosedReport(self._path).send()
 
     # Not ``async def``: ``gather`` and ``shield`` run the coroutine in a task that does not see the caller's exception.
     @inspect.markcoroutinefunction
@@ -94,6 +103,7 @@ class AsyncWriter(WrittenFile):
         self._start = position
         self._lock = asyncio.Lock()  # concurrent writes must not interleave, nor may ``close`` commit half of one
         self.closed = False
+        self._report: UnclosedReport | None = None  # from the first ``write`` on; a blocking file has its own
         self.entry: Entry | None = None
         """The new entry of the file, once it is closed."""
 
@@ -105,14 +115,21 @@ class AsyncWriter(WrittenFile):
         if self.closed:
             raise ValueError("I/O operation on closed file")
         view = memoryview(data).cast("B")
+        if self._report is None:
+            self._report = UnclosedReport(self._path)
         try:
             async with self._lock:
                 self._content.raise_if_failed()
                 await self._content.append(view)
         except BaseException as error:  # also a cancellation: a part of ``data`` is missing
             self._content.fail(error)
+            self._dismiss_report()
             raise
         return len(view)
+
+    def _dismiss_report(self) -> None:
+        if self._report is not None:
+            self._report.dismiss()
 
     def tell(self) -> int:
         """Return the position: the number of bytes written, plus the original file size in append mode."""
@@ -125,6 +142,7 @@ class AsyncWriter(WrittenFile):
         if self.closed:
             return
         self.closed = True
+        self._dismiss_report()
         async with self._content, self._lock:
             self.entry = await self.upload(await self._content.finish())
 
@@ -132,14 +150,13 @@ class AsyncWriter(WrittenFile):
         """Discard everything that was written. The file in the store is left unchanged. After a successful
         ``close``, nothing is left to discard, so this may be called in a ``finally`` clause."""
         self.closed = True
+        self._dismiss_report()
         await self._content.abort()
 
     def __del__(self) -> None:
         if self.closed or self._content.error is not None:
             return
         self._content.fail(ValueError(f"{self._path} was never closed"))
-        if self._content.size:
-            warn_never_closed(self._path, self)
 
 
 class AsyncTextWriter(WrittenFile):

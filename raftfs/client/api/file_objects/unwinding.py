@@ -4,14 +4,16 @@ Wrappers such as ``io.TextIOWrapper`` and ``fsspec.open`` call ``close`` in the 
 only ``sys.exception()`` tells the two apart. It cannot tell a ``finally`` block from an ``except`` block that closes
 the file on purpose.
 
-Must never happen: ``close`` returns normally after it has discarded a file.
+Must never happen: a file is discarded, and there is neither an exception nor an error on standard error.
 """
 
 import os
 import sys
-import warnings
+from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple, NoReturn
 
+from raftfs.client.finalizers import Finalizer
 from raftfs.client.log import LOG
 
 _TAG_ATTRIBUTE: Final = "_raftfs_tag"
@@ -68,17 +70,47 @@ def raise_for_discarded(path: str, error: BaseException | None = None) -> NoRetu
     message = f"{path} was discarded, because it was closed while {type(error).__name__} was being handled"
     note = f"{message}. To keep a file, close it after the except or finally block."
     vars(error).setdefault("__notes__", []).append(note)  # ``add_note`` fails for a frozen dataclass
-    LOG.warning("%s", message)  # ``warnings.warn`` may raise
+    if is_silent(type(error)):
+        print_error(message)
+    else:
+        LOG.warning("%s", message)
     try:
         raise error
     finally:
         del error  # its traceback refers to this frame
 
 
-def warn_never_closed(path: str, file: object) -> None:
-    """Report that the garbage collector has discarded a file. Python hides a ResourceWarning by default."""
-    message = f"{path} was never closed, so the data written to it is discarded"
-    warnings.warn(message, RuntimeWarning, stacklevel=3, source=file)
+def is_silent(kind: type[BaseException] | None) -> bool:
+    """Return True for the exceptions that Python raises for ``sys.exit`` and in a dropped generator. They leave a
+    ``with`` block like a failure, but nothing prints them."""
+    return kind is not None and issubclass(kind, SystemExit | GeneratorExit)
+
+
+def print_error(message: str) -> None:
+    """Report lost data where no exception can be raised. A program may filter warnings and logs, but not this."""
+    if sys.stderr is not None:
+        with suppress(OSError, ValueError):  # it is closed
+            sys.stderr.write(f"raftfs: error: {message}\n")
+            sys.stderr.flush()
+
+
+class UnclosedReport:
+    """Prints an error for a written file once: on ``send``, when the file that holds it is garbage collected, or at
+    exit, which also covers the files that Python never finalizes. ``dismiss`` it when the program knows the outcome."""
+
+    def __init__(self, path: str) -> None:
+        self._finalizer = Finalizer(self, partial(_print_unclosed, path, os.getpid()))
+
+    def send(self) -> None:
+        self._finalizer.run()
+
+    def dismiss(self) -> None:
+        self._finalizer.cancel()
+
+
+def _print_unclosed(path: str, pid: int) -> None:
+    if os.getpid() == pid:  # the parent of a forked child still has the file
+        print_error(f"{path} was never closed, so the data written to it is discarded")
 
 
 class OutlivesDroppedWrapper:
