@@ -25,9 +25,15 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.tables.authorship import is_delayed, load_authors
+from raftfs.server.state.tables.namespace import PRUNED_INODE
 from raftfs.server.state.tables.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.undo.changes import Selection, author_id, load_event
-from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
+from raftfs.server.state.undo.path_states import (
+    PathState,
+    find_last_change_in_subtree,
+    last_changes_of_children,
+    state_at,
+)
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import origin_of
@@ -59,6 +65,13 @@ class _Streak(NamedTuple):
     ended: int | None
 
 
+class _Origin(NamedTuple):
+    """The ``state`` of a path before the author's ``event`` changed it."""
+
+    state: PathState
+    event: Event
+
+
 class UndoDecider:
     """Decides against the tree at the revision ``current``. The history starts at ``oldest``. ``lookups``
     counts the work done."""
@@ -67,6 +80,8 @@ class UndoDecider:
         self._db, self._selection, self._current = db, selection, current
         self._authors: dict[int, Author | None] = {}
         self._is_delayed, self._load_event = cache(partial(is_delayed, db)), lru_cache(1)(partial(load_event, db))
+        self._files_ended_by = lru_cache(1)(self._find_files_ended_by)
+        self._restorable = set[tuple[str, int]]()  # the origins that files can return to, by path and event
         self.oldest: int = db.execute("SELECT oldest FROM pruning").fetchone()[0]
         self.lookups = 0
 
@@ -78,30 +93,108 @@ class UndoDecider:
     def decide(self, path: str, event: Event, before: PathState) -> UndoStep | None:
         """Return the step for a path that had the state ``before`` until ``event``; None if there is nothing to do."""
         step = self._decide_alone(path, event, before)
-        if step is not None and step.operations and (origin := self._find_blocked_origin(path)):
-            return UndoStep(path, "conflict", f"it was moved from {origin}, and cannot be moved back")
+        if step is None or not step.operations:
+            return step
+        origin = self._find_origin(path, event)
+        if origin is not None and not self._can_return_to(origin):
+            return UndoStep(path, "conflict", f"it was moved from {origin.state.path}, and cannot be moved back")
         return step
 
-    def _find_blocked_origin(self, path: str) -> str | None:
-        """Return the path from which the author moved an existing file to ``path``, if the undo cannot restore it
-        there. Removing or replacing the file would then delete it."""
-        file = state = self.state(path, self._current)
-        if file.version is None or file.is_directory or self._is_own(file.version.rev_from):
+    def _find_origin(self, path: str, event: Event) -> _Origin | None:
+        """Return where the author took the file at ``path`` from, in the streak that starts with ``event``. Return None
+        if the author wrote its data, or if that is back there already. Otherwise, removing or replacing the file would
+        delete it, unless the undo also restores it there."""
+        file = self.state(path, self._current)
+        if file.version is None or file.is_directory:
             return None
-        event = None
-        while state.inode == file.inode and self._is_own(state.named):
-            event = self._load_event(state.named)
-            self.lookups += len(event.changes) // 50
-            for change in reversed(event.changes):
-                if change.kind == "renamed" and change.source and paths.is_inside(path, change.path):
-                    path = change.source + path.removeprefix(change.path)
+        # Someone else, such as an earlier undo, may have moved the file away and back.
+        streak = self._follow_streak(path, self.state(path, event.revision))
+        state = next((one for one in reversed(streak.states) if one.has_same_data(file)), file)
+        origin = None
+        while (earlier := self._find_previous_place(state)) is not None:
+            origin = earlier
+            state = origin.state
+        if origin is None or self.state(state.path, self._current).has_same_data(file):
+            return None
+        return origin
+
+    def _find_previous_place(self, file: PathState) -> _Origin | None:
+        """Return the state of a file before the author's change that gave it this state, unless that wrote its data."""
+        if file.version is None or not self._is_own(file.since):
+            return None
+        event = self._load_event(file.since)
+        self.lookups += len(event.changes) // 50
+        path = file.path
+        for change in reversed(event.changes):
+            if change.kind == "renamed" and change.source and paths.is_inside(path, change.path):
+                path = change.source + path.removeprefix(change.path)
+        if event.since < self.oldest:
+            if path == file.path:
+                return None
+            return _Origin(PathState(path, PRUNED_INODE, None, 0, event.revision), event)
+        state = self.state(path, event.since)
+        if state.has_same_data(file) or (state.is_pruned and path != file.path):
+            return _Origin(state, event)
+        # An undo moves a file by removing it and restoring a copy, in one transaction.
+        state_of_removed = self._files_ended_by(event.revision).get((file.version.content, file.version.size))
+        return None if state_of_removed is None else _Origin(state_of_removed, event)
+
+    def _find_files_ended_by(self, revision: int) -> dict[tuple[int | None, int], PathState]:
+        """Return the files that a transaction has removed or overwritten by their paths, by their content and size."""
+        event = self._load_event(revision)
+        if not any(change.kind in ("copied", "restored") for change in event.changes):
+            return {}
+        found = {}
+        for change in event.changes:
+            if change.is_directory or not (change.kind == "removed" or change.replaced):
+                continue
+            before = self.state(change.path, event.since)
+            if before.version is not None and not before.has_same_data(self.state(change.path, revision)):
+                found[before.version.content, before.version.size] = before
+        return found
+
+    def _can_return_to(self, origin: _Origin) -> bool:
+        """Return True if the undo restores a file at its origin. Other moved files may have to make room for that, and
+        must then be able to return, too."""
+        lookups_max = self.lookups + UNDO_STREAK_CHANGES_MAX
+        seen = set[tuple[str, int]]()  # files can have swapped their paths
+        waiting = [origin]
+        while waiting:
+            state, event = waiting.pop()
+            key = state.path, event.revision
+            if key in seen or key in self._restorable:
+                continue
+            seen.add(key)
+            if state.is_pruned or self.lookups > lookups_max:
+                return False
+            step = self._decide_alone(state.path, event, state)
+            if step is not None and not step.operations:
+                return False
+            if (displaced := self._find_origin(state.path, event)) is not None:
+                waiting.append(displaced)
+            for directory in paths.ancestors(state.path):
+                in_the_way = self.state(directory, self._current)
+                if in_the_way.is_absent or in_the_way.is_directory:
+                    continue
+                if (start := self._find_start_of_streak(in_the_way)) is None:
+                    return False
+                waiting.append(start)
+        self._restorable |= seen
+        return True
+
+    def _find_start_of_streak(self, last: PathState) -> _Origin | None:
+        """Return the state before the streak that ends with ``last``; None if that is not the author's."""
+        if not self._is_own(last.since):
+            return None
+        while last.since > self._selection.since:
+            event = self._load_event(last.since)
             if event.since < self.oldest:
-                return path
-            state = self.state(path, event.since)
-        if event is None or state.is_absent or self.state(path, self._current).has_same_data(file):
-            return None
-        step = self._decide_alone(path, event, state)
-        return path if step is not None and not step.operations else None
+                break
+            before = self.state(last.path, event.since)
+            if self._starts_streak(last.path, before, last):
+                return _Origin(before, event)
+            last = before
+        return None
 
     def _decide_alone(self, path: str, event: Event, before: PathState) -> UndoStep | None:
         after = self.state(path, event.revision)
@@ -156,9 +249,11 @@ class UndoDecider:
         if change.source is None:
             return UndoStep(path, "restored", "with its contents", (), [Undelete(path, event.since, parents=True)])
         assert after.inode is not None
-        self.lookups += change.is_directory * limits.UNDO_PAGE_LOOKUPS_MAX
-        has_new_parent = self.state(paths.split(path)[0], event.since).is_absent
-        if has_new_parent or not is_subtree_unchanged(self._db, after.inode, event.revision):
+        if self.state(paths.split(path)[0], event.since).is_absent:  # the new parent has to be removed too
+            return None
+        entries, changed = find_last_change_in_subtree(self._db, after.inode)
+        self.lookups += entries * limits.UNDO_PAGE_LOOKUPS_MAX // limits.COPY_ENTRIES_MAX
+        if entries >= limits.COPY_ENTRIES_MAX or changed > event.revision:
             return None
         rename = Rename(path, change.source, parents=True, if_match=change.revision)
         return UndoStep(change.source, "moved", f"from {path}", (), [rename])

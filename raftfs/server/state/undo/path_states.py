@@ -153,8 +153,8 @@ def walk_names(
             yield [*names]
 
 
-def is_subtree_unchanged(db: sqlite3.Connection, inode: int, revision: int) -> bool:
-    """Return True if nothing at or below an inode has changed after ``revision``; False if it is too large to tell."""
+def find_last_change_in_subtree(db: sqlite3.Connection, inode: int) -> tuple[int, int]:
+    """Return the number of entries at and below an inode, up to COPY_ENTRIES_MAX, and when these last changed."""
     count, changed = db.execute(
         "WITH RECURSIVE tree (inode, named) AS (SELECT ?, 0 UNION ALL"
         " SELECT dirent.inode, rev_from FROM tree CROSS JOIN dirent ON parent = tree.inode LIMIT ?)"
@@ -163,7 +163,7 @@ def is_subtree_unchanged(db: sqlite3.Connection, inode: int, revision: int) -> b
         " FROM tree CROSS JOIN version USING (inode)",
         (inode, limits.COPY_ENTRIES_MAX),
     ).fetchone()
-    return bool(count < limits.COPY_ENTRIES_MAX and changed <= revision)
+    return count, changed
 
 
 def last_changes_of_children(db: sqlite3.Connection, inode: int) -> list[int]:

@@ -165,6 +165,58 @@ async def test_a_moved_file_stays_if_it_cannot_be_moved_back(site: Site) -> None
     assert {one.path: one.detail for one in done.changes}["/2"] == "it was moved from /twice, and cannot be moved back"
 
 
+async def test_a_moved_file_stays_if_its_way_back_is_blocked_indirectly(site: Site) -> None:
+    _, admin, thief, other = site
+    since = await write_all(other, "/first", "/second", "/marked", "/dir/x")
+    await thief.set_metadata("/marked", {"a": "b"})
+    for source, target in ("/first", "/1"), ("/second", "/first"), ("/marked", "/2"), ("/dir/x", "/3"):
+        await thief.rename(source, target)
+    await other.rmdir("/dir")
+    await write_all(other, "/second", "/marked", "/dir", data=b"new")
+    before = await read_tree(admin)
+    await admin.history.undo("thief", since=since)
+    assert await read_tree(admin) == before
+
+
+async def contents_below(client: AsyncClient, top: str) -> set[bytes]:
+    return {await client.read(one.path) async for one in client.list(top, recursive=True) if one.type == "file"}
+
+
+async def test_undo_after_its_reversal_keeps_the_files_of_a_renamed_directory(site: Site) -> None:
+    _, admin, thief, other = site
+    since = await write_all(other, "/docs/g", "/docs/h")
+    await thief.rename("/docs", "/docs2")
+    first = await admin.history.undo("thief", since=since)
+    await admin.history.undo("root:root", since=first.started, until=first.revision)
+    second = await admin.history.undo("thief", since=since)
+    assert results(second)["/docs2/g"] == "conflict"
+    assert await contents_below(admin, "/docs2") == {b"/docs/g", b"/docs/h"}
+
+
+@with_seeds
+async def test_no_sequence_of_undos_deletes_files_that_were_only_renamed(site: Site, seeds: range) -> None:
+    _, admin, thief, other = site
+    for seed in seeds:
+        rng, top = random.Random(seed), f"/{seed}"
+        since = await write_all(other, *(f"{top}/{name}" for name in ("a/a", "a/b/a", "b", "c/c")))
+        written = await contents_below(admin, top)
+        undos = [("thief", since, None)]
+        for _ in range(14):
+            if rng.random() < 0.5:
+                source = rng.choice([one.path async for one in admin.list(top, recursive=True)])
+                target = "/".join([top, *rng.choices("abcd", k=rng.randint(1, 2))])
+                with suppress(*EXPECTED_ERRORS):
+                    await rng.choice([thief, thief, other]).rename(source, target, replace=False, parents=True)
+                continue
+            author, first, last = rng.choice(undos)
+            done = await admin.history.undo(author, since=first, until=last)
+            if done.revision > done.started:
+                undos.append(("root:root", done.started, done.revision))
+            assert await contents_below(admin, top) == written, seed
+        for snapshot in await admin.snapshots.list():
+            await admin.snapshots.delete(snapshot.name)
+
+
 async def test_full_disks_allow_an_undo_until_half_of_the_reserve_is_used(site: Site) -> None:
     cluster, admin, thief, other = site
     await other.mkdir("/empty")
