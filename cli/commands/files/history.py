@@ -9,7 +9,7 @@ import typer
 
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import Forbidden, NotFound, Pruned, RaftfsError
+from raftfs.errors import Forbidden, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
@@ -127,7 +127,9 @@ def undelete(
     path: Annotated[str, store_paths.path_argument(help="The file or directory to restore.")],
     target: Annotated[
         str | None,
-        store_paths.path_argument(metavar="DST", help="Restore it to this path. Default: its original path."),
+        store_paths.path_argument(
+            metavar="DST", help="Restore it to this path, which must not be a deleted one. Default: its original path."
+        ),
     ] = None,
     revision: Annotated[
         str | None,
@@ -164,6 +166,8 @@ def undelete(
             return await undelete_retained_entries(client, source, destination, chosen, omissions)
 
     async def restore_and_check(client: AsyncClient) -> Entry:
+        if target is not None:
+            await _reject_deleted_target(client, path, target)
         entry = await restore(client)
         if replace and entry.type == "directory" and buckets.is_bucket_path(entry.path):
             await _warn_if_versioning_is_lost(client, entry.path)
@@ -174,6 +178,21 @@ def undelete(
     with reporting_omissions() as omissions:
         entry = connection.run_with_client(restore_and_check)
         output.result(entry, f"restored {entry.path}")
+
+
+async def _reject_deleted_target(client: AsyncClient, path: str, target: str) -> None:
+    """After ``rm A B``, the same arguments are meant to restore both, and not to give A the name of B."""
+    target = paths.normalize(target)
+    if target in (paths.ROOT, paths.normalize(path)):
+        return
+    versions = (await client.history.list(target, limit=1)).versions
+    if versions and versions[0].removed:
+        commands = [shlex.join(["raftfs", "trash", "restore", one]) for one in (path, target)]
+        raise InvalidRequest(
+            f"the destination {target} is the name of another deleted or moved entry. To restore both, run "
+            f"`{commands[0]}` and `{commands[1]}`; to restore {path} elsewhere, choose an unused name",
+            outcome="not_applied",
+        )
 
 
 async def _mention_earlier_deletions(client: AsyncClient, directory: str) -> None:

@@ -63,7 +63,8 @@ def empty(
     """Permanently delete the deleted files below a directory, with all their versions. This cannot be undone.
 
     Scripts must pass --yes. Exits with code 1 if object lock retains a file. Snapshots keep their files, and deleted
-    directories stay listed, without their files, until they expire.
+    directories stay listed, without their files, until they expire. A file whose path is in use again stays too, as
+    part of that path's history: delete it with `raftfs history delete`.
     """
     if not path:  # an unset shell variable must not select all files
         raise typer.BadParameter("the path must not be empty; for all deleted files, use /")
@@ -71,15 +72,24 @@ def empty(
     if not (dry_run or yes or confirmation.is_interactive):
         raise typer.BadParameter("pass --yes to delete the files permanently, or --dry-run to list them")
     found = connection.run_with_client(partial(_find_deleted_files, path))
+    in_use = connection.run_with_client(partial(_find_paths_in_use, [*found]))
+    for one in in_use:
+        del found[one]
+    if in_use and not output.is_json_mode():
+        output.say(f"keeping the history of {plural(len(in_use), 'path')} in use again, such as {in_use[0]}")
     if dry_run:
         lines = [f"would permanently delete {one}" for one in found]
-        output.result({"deleted": [*found], "dry_run": True}, *lines or [f"no deleted files below {path}"])
+        output.result(
+            {"deleted": [*found], "in_use": in_use, "dry_run": True}, *lines or [f"no files to delete below {path}"]
+        )
         return
     if found and confirmation.is_interactive:
         confirmation.warn(f"this permanently deletes {plural(len(found), 'file')} below {path}, with all versions")
         confirmation.ask_if_warned()
     done = connection.run_with_client(partial(_delete_permanently, found))
-    output.result(vars(done) | {"dry_run": False}, f"permanently deleted {plural(len(done.deleted), 'file')}")
+    output.result(
+        vars(done) | {"in_use": in_use, "dry_run": False}, f"permanently deleted {plural(len(done.deleted), 'file')}"
+    )
     if not output.is_json_mode():
         for reason in [*done.retained.values(), *done.locked.values()]:
             output.say(f"raftfs: {reason}")
@@ -98,9 +108,20 @@ async def _find_deleted_files(top: str, client: AsyncClient) -> dict[str, StoreR
         # The files that were pruned from the history are gone already.
         async for page in iter_pages(client, deleted.path, recursive=True, revision=deleted.at, skip_pruned=True):
             for entry in page.entries:
-                if entry.type != "directory" and not await client.exists(entry.path):
+                if entry.type != "directory":
                     found.setdefault(entry.path, deleted.until)
     return found
+
+
+async def _find_paths_in_use(deleted: list[str], client: AsyncClient) -> list[str]:
+    in_use = []
+
+    async def check(path: str) -> None:
+        if await client.exists(path):
+            in_use.append(path)
+
+    await for_each(deleted, check, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    return sorted(in_use)
 
 
 async def _iter_trash(client: AsyncClient, top: str) -> AsyncIterator[Version]:
@@ -140,15 +161,21 @@ async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClie
 
 
 async def _revisions_to_delete(client: AsyncClient, path: str, deleted_at: StoreRevision) -> list[int]:
-    """Return the revisions of a deleted file's versions, oldest first, or none if the path was used again since."""
+    """Return the revisions of a deleted file's versions, oldest first, or none if it was restored or its path is in
+    use again. The versions of a later file that has moved on to another path are left out."""
     revisions: set[int] = set()
+    later_inodes: set[int | None] = set()
     before = None
     while True:
         page = await client.history.list(path, limit=limits.PAGE_ENTRIES_MAX, before=before)
         for version in page.versions:
-            if version.until is None or version.until > deleted_at:
+            if version.until is None:
                 return []
-            if version.type != "directory":
+            if version.until > deleted_at:
+                later_inodes.add(version.inode)
+            elif version.inode in later_inodes:
+                return []
+            elif version.type != "directory":
                 revisions.add(version.revision)
         before = page.next
         if before is None:

@@ -116,6 +116,35 @@ def test_trash_lists_and_restores(cli: _Cli, raftfs: Raftfs) -> None:
     assert "use --replace" in raftfs("trash", "restore", "/trash/a", "--at", "0s").err
 
 
+def test_restore_does_not_give_a_file_the_name_of_another_deleted_one(cli: _Cli, raftfs: Raftfs) -> None:
+    cli.write("/two/a", "a")
+    cli.write("/two/b", "b")
+    cli.text("rm /two/a /two/b")
+    for options in ([], ["--replace"]):
+        refused = raftfs("trash", "restore", "/two/a", "/two/b", *options)
+        assert refused.code != 0
+        assert "`raftfs trash restore /two/a` and `raftfs trash restore /two/b`" in refused.err
+    assert cli.json("ls /two")["entries"] == []
+
+
+def test_trash_empty_keeps_the_history_of_paths_in_use(cli: _Cli) -> None:
+    for name in ("again", "left", "tree/both", "tree/only"):
+        cli.write(f"/in-use/{name}", "old")
+    cli.text("rm /in-use/again /in-use/left")
+    for name in ("again", "left", "new/both"):
+        cli.write(f"/in-use/{name}", "new")
+    cli.text("mv /in-use/left /in-use/arrived")
+    cli.text("history restore /in-use/new /in-use/tree --at now --replace")
+    listed = [one["path"] for one in cli.json("trash list /in-use")["entries"]]
+    assert listed == ["/in-use/tree", "/in-use/left", "/in-use/again"]
+    done = cli.json("trash empty /in-use --yes")
+    assert done["deleted"] == ["/in-use/left", "/in-use/tree/only"]
+    assert done["in_use"] == ["/in-use/again", "/in-use/tree/both"]
+    for path in done["in_use"]:
+        assert len(cli.json(f"history list {path}")["versions"]) == 2
+    assert cli.text("cat /in-use/arrived") == "new"
+
+
 def test_trash_empty_deletes_only_deleted_files_below_the_path(cli: _Cli, raftfs: Raftfs) -> None:
     for name in ("gone", "live", "back", "copied", "moved", "dir/sub/gone", "reused/a", "restored/a"):
         cli.write(f"/empty/{name}", "old", "new")
