@@ -52,7 +52,7 @@ SECTIONS = {
         "event": "The changes of each recent command, for watches, replication and undo.",
         "version_change": "The paths whose versions have changed without an event.",
         "name_end": "When each path was unlinked, so that searches of its history skip former directories.",
-        "removal": "The path that each revision deleted, for listing the trash across directories.",
+        "removal": "The path that each revision deleted, or whose directory it replaced, for listing the trash.",
         "minute": "The revision at the start of each minute in which the tree changed.",
         "timeline": "The first revision and the ID of each timeline.",
         "authorship": "The author of each run of consecutive revisions.",

@@ -86,3 +86,6 @@ class Since:
     ENDING_PUBLIC_ACCESS: Final = 10  # shares end with their bucket, and public flags with a move or deletion
     PATHS_OF_REMOVED_TREES: Final = 10  # pruning finds more files to be outside of a held directory
     INDEPENDENT_SHARES: Final = 10  # a new policy, or a private write, does not concern the shares of other paths
+
+    REPLACED_TREES: Final = 11  # a directory that is replaced with its entries is in the list of deletions
+    RESTORES_KEEP_SETTINGS: Final = 11  # a restored directory takes over quotas, lifecycle rules and the creation time

@@ -40,8 +40,8 @@ class Trash[C](Namespace[C]):
         """List the deleted files and directories below a directory (the trash), newest first. For each item in
         ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``restore``.
 
-        A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
-        was later created at its path; use ``history.list`` to find it.
+        A deleted or replaced directory is listed as a single entry that includes its contents. A path is listed for
+        each of its deletions, even if it is in use again. An overwritten file is in ``history.list`` instead.
 
         The result is a page of up to ``limit`` entries, which can be empty without being the last. A loop over it also
         fetches all following pages. To get only the following page, pass a page's ``next`` as ``before``. Raises
@@ -74,7 +74,7 @@ class Trash[C](Namespace[C]):
         - ``revision``: restore ``path`` as it was at this revision, as for ``read``. The default is its most recent
           version.
         - ``at``: restore ``path`` as it was at this point in time, as for ``read``.
-        - ``replace``: replace an existing ``target``.
+        - ``replace``: replace an existing ``target``. A directory keeps its quotas, lifecycle rules and settings.
         - ``parents``: create missing parent directories of ``target``.
 
         A directory that was deleted entry by entry, as by S3 clients or ``rm -r``, is by default restored as it was
@@ -158,7 +158,12 @@ class Trash[C](Namespace[C]):
                         await self._restore_all(batch, staging, revision, timeout)
                         batch = []
                 await self._restore_all(batch, staging, revision, timeout)
-            return await client.rename(staging, target, replace=request.replace, timeout=timeout)
+            if not request.replace:
+                return await client.rename(staging, target, timeout=timeout)
+            # Unlike a rename, a restore keeps the quotas and rules of the directory that it replaces.
+            await client.remove(staging, recursive=True, timeout=timeout)
+            body = build_model(UndeleteRequest, source=staging, target=target, replace=True, as_removed=True)
+            return await self._write("POST", "/v1/undelete", body, Entry, timeout)
         except RaftfsError:
             with suppress(RaftfsError):  # the first error is the one to report
                 await client.remove(staging, recursive=True, timeout=timeout)

@@ -1,7 +1,8 @@
 """Keeps clients from lifting a quota by moving, deleting or replacing its directory, or one above it.
 
-A quota belongs to its directory, so whatever is created at that path afterwards has none. Each of these changes
-therefore requires what changing the quota does: an administrator of its parent.
+A quota belongs to its directory, so whatever is created at that path afterwards has none, and a restore keeps only
+those of the directories that it brings back. Each of these changes therefore requires what changing the quota does: an
+administrator of its parent.
 
 Nothing maps a directory to its path. In a cluster with quotas, the leader therefore reads the names of the subtree, in
 pages and outside the event loop, unless the caller administers it.

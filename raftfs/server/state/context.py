@@ -27,6 +27,8 @@ class Progress(Struct):
     """Files, directories and pieces."""
     scanned_names: int = 0
     """Names that were read to list directories at past revisions."""
+    searched_directories: int = 0
+    """Directories that were searched for the quotas that a restore keeps."""
     searched_rows: int = 0
     """History entries, locks and chunks that the current transaction or key has gone through."""
 

@@ -45,6 +45,11 @@ async def test_directory_with_many_past_names_is_restored_stepwise(limited: InPr
         assert (restored.path, restored.metadata) == ("/p/copy", {"color": "red"})
         assert await read_tree(fs, "/p/copy") == {"/p/copy/f": b"old", "/p/copy/sub/g": b"below"}
 
+        await fs.admin.quotas.set("/p/copy", files_max=50)
+        await fs.trash.restore("/p/d", "/p/copy", revision=revision, replace=True)
+        assert (await fs.admin.quotas.show("/p/copy")).files_max == 50
+        assert [one.name async for one in fs.list("/p")] == ["copy", "d"]
+
         await fs.remove("/p", recursive=True)
         await fs.write("/p/d/other", b"", parents=True)
         await fs.trash.restore("/p/d", replace=True)

@@ -122,6 +122,11 @@ class Quotas:
         self._db.execute("DELETE FROM quota WHERE inode = ?", (inode,))
         self._limits = None
 
+    def move(self, source: int, target: int) -> None:
+        """Give the quota of the directory ``source`` to ``target``, in place of its own."""
+        self._db.execute("UPDATE OR REPLACE quota SET inode = ? WHERE inode = ?", (target, source))
+        self._limits = None
+
     @property
     def has_any_quota(self) -> bool:
         if self._limits is None:

@@ -37,7 +37,7 @@ class RenameAndCopyHandler:
         revision = self._meta.allocate_revision()
         # The replaced entry is deleted, so pruning frees it. The source is only moved: pruning must spare its inode.
         if target.present is not None:
-            self._tree.unlink_entry(context, target, revision)
+            self._tree.unlink_replaced_entry(context, target, revision)
         self._tree.unlink_entry(context, source, revision, moved=True)
         if moved.is_directory:
             self._tree.end_shares_if_bucket(command.source)
@@ -128,11 +128,15 @@ class RenameAndCopyHandler:
         deletions = int(target.present is not None and self._meta.format >= Since.VERSION_IDS)
         revision = self._meta.revision = self._meta.revision + max(1, amount.files + deletions)
         if target.present is not None:
-            self._tree.unlink_entry(context, target, revision)
+            self._tree.unlink_replaced_entry(context, target, revision)
         else:
             self._tree.end_shares_if_bucket(path)
         chain = self._tree.create_parents(context, target, revision)
-        top = self._tree.add_directory(chain[-1], target.name, revision, self._copy_directory_record(original))
+        created_ms = None
+        if at is not None and target.present is not None and self._meta.format >= Since.RESTORES_KEEP_SETTINGS:
+            created_ms = target.present.created_ms  # S3 identifies a bucket by it
+        record = self._copy_directory_record(original)
+        top = self._tree.add_directory(chain[-1], target.name, revision, record, created_ms)
         self._tree.record_name_change(context, chain[-1])
         self._tree.version_ids.reset_cache()  # the new directory may be a bucket
         waiting = [(original.inode, top.inode, path)]

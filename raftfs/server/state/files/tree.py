@@ -511,9 +511,13 @@ class FileTree:
         if is_bucket_path(path) and self.meta.format >= Since.ENDING_PUBLIC_ACCESS:
             end_shares_of_bucket(self.db, path)
 
-    def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> VersionRow:
+    def add_directory(
+        self, parent: int, name: str, revision: int, metadata: bytes | None = None, created_ms: int | None = None
+    ) -> VersionRow:
         now = self.meta.clock_ms
-        created = VersionRow(self.meta.allocate_inode(), revision, 0, now, now, None, None, metadata)
+        if created_ms is None:
+            created_ms = now
+        created = VersionRow(self.meta.allocate_inode(), revision, 0, created_ms, now, None, None, metadata)
         namespace.add_version(self.db, created)
         namespace.add_dirent(self.db, parent, name, created.inode, revision)
         return created
@@ -584,6 +588,17 @@ class FileTree:
             namespace.replace_version(self.db, entry, self.meta.clock_ms)
         self.link_entry(context, resolved, entry, revision)
         return entry
+
+    def unlink_replaced_entry(self, context: CommandContext, resolved: ResolvedPath, revision: int) -> None:
+        """Unlink the entry at a path, whose place another one takes. A directory with entries is listed in the trash,
+        because the history of its path does not show them."""
+        replaced = resolved.present
+        assert replaced is not None
+        self.unlink_entry(context, resolved, revision)
+        if self.meta.format < Since.REPLACED_TREES or not replaced.is_directory:
+            return
+        if not namespace.is_directory_empty(self.db, replaced.inode):
+            record_removal(self.db, revision, resolved.path)
 
     def unlink_entry(
         self, context: CommandContext, resolved: ResolvedPath, revision: int, *, moved: bool = False

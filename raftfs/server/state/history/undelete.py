@@ -19,6 +19,7 @@ from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, requ
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
+from raftfs.server.state.history.kept_settings import KeptSettings, apply_settings, find_settings
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -98,6 +99,9 @@ class Undeleter:
         )
         is_in_place = resolved.present is not None or target == command.path
         wanted = self._with_last_configuration(found, target, resolved) if is_in_place else found
+        settings = None
+        if found.is_directory and self._meta.format >= Since.RESTORES_KEEP_SETTINGS:
+            settings = self._find_settings_to_keep(context, command.path, revision, resolved, is_copy=removed is None)
         if removed is None:
             self._check_subtree(context, target, found, revision)
             public = self._copier.is_restored_as_public(target, found)
@@ -106,7 +110,37 @@ class Undeleter:
             self._tree.check_quota(context, target, resolved, self._tree.quotas.usage_of(found))
             self._check_subtree(context, target, found, None)
             restored = self._relink_removed_entry(context, found, wanted, removed, resolved)
+        if settings is not None:
+            apply_settings(self._tree, settings)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _find_settings_to_keep(
+        self, context: CommandContext, source: str, revision: int, target: ResolvedPath, *, is_copy: bool
+    ) -> KeptSettings | None:
+        """Return the settings of the directory that is replaced, or else of the deleted one that returns as a copy."""
+        predecessor: int | None
+        if target.present is not None:
+            predecessor = target.present.inode
+        elif is_copy and target.path == source:
+            predecessor = self._find_inode_deleted_later(source, revision)
+        else:
+            predecessor = None
+        return None if predecessor is None else find_settings(self._tree, context, target, predecessor)
+
+    def _find_inode_deleted_later(self, path: str, revision: int) -> int | None:
+        """Return the inode that a path had at ``revision``, if it was deleted by itself and is still in the trash."""
+        parent, name = paths.split(path)
+        directory = namespace.find(self._db, parent, revision)
+        assert directory is not None, "something was found in it"
+        row = self._db.execute(
+            "SELECT inode, gone AND rev_to > max(:at, (SELECT oldest FROM pruning)) FROM dirent_past"
+            " WHERE parent = :parent AND name = :name AND rev_from <= :at ORDER BY rev_from DESC LIMIT 1",
+            {"parent": directory.inode, "name": name, "at": revision},
+        ).fetchone()
+        if row is None:
+            return None
+        inode, is_in_trash = row
+        return inode if is_in_trash else None
 
     def _caller_may_write(self, context: CommandContext, path: str) -> bool:
         if self._meta.format < Since.OWNERS:
@@ -171,7 +205,7 @@ class Undeleter:
     ) -> VersionRow:
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
-            self._tree.unlink_entry(context, resolved, revision)
+            self._tree.unlink_replaced_entry(context, resolved, revision)
         # Otherwise pruning the old name would delete the inode that is now live again.
         self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", removed)
         return self._tree.relink_entry(context, resolved, found, wanted, revision)

@@ -1,7 +1,7 @@
 """The ``lifecycle`` table: the rules of each directory, and the schedule of its passes.
 
-Rules end when their directory leaves its path. Deleting and renaming do not look at this table, so such a row stays
-until its next pass is due. It is recognized by a name on its path that is newer than the row.
+Rules end when their directory leaves its path, unless a restore replaces it. Deleting and renaming do not look at this
+table, so such a row stays until its next pass is due. It is recognized by a name on its path newer than the row.
 
 Paused rules keep their schedule, so that this cleanup and the dating of revisions continue, but their passes are empty.
 The pause is a flag of the row, not of its rules, because S3 clients read their rules back and write them again.
@@ -96,6 +96,17 @@ def lifecycle_version(db: sqlite3.Connection, path: str) -> int:
 
 def list_lifecycle_paths(db: sqlite3.Connection, after: str) -> list[str]:
     return [path for path, _ in _rows_in_effect(db, "version", "path > ? ORDER BY path", after)]
+
+
+def list_lifecycle_paths_in(db: sqlite3.Connection, top: str) -> list[str]:
+    """Return the directories with rules at and below a path other than the root."""
+    clauses = "path = ? OR (path >= ? AND path < ?) ORDER BY path"  # "0" follows "/"
+    return [path for path, _ in _rows_in_effect(db, "version", clauses, top, f"{top}/", f"{top}0")]
+
+
+def continue_rules(db: sqlite3.Connection, path: str, revision: int) -> None:
+    """Let the rules of a path apply to the directory that has arrived there at ``revision``."""
+    db.execute("UPDATE lifecycle SET since = ? WHERE path = ?", (revision, path))
 
 
 class AuthoredRule(NamedTuple):

@@ -4,17 +4,25 @@ import heapq
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
-from itertools import groupby
+from itertools import groupby, islice
 from operator import itemgetter
 
 import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.errors import Pruned
 from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.gradual_deletion import find_gradual_deletion, was_only_for_delete_marker
 from raftfs.server.state.queries.key_history import KeyHistoryPage
-from raftfs.server.state.queries.path_history import HistoryPage, NameBinding, PastVersion, PathHistory, name_bindings
+from raftfs.server.state.queries.path_history import (
+    HistoryPage,
+    NameBinding,
+    PastVersion,
+    PathHistory,
+    VersionSpan,
+    name_bindings,
+)
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
@@ -111,8 +119,8 @@ def list_recent_deletions(
 ) -> HistoryPage:
     """Return a page of the entries deleted in the subtree ``path`` before the revision ``before``, newest first.
 
-    A file is omitted if its path was reused later, because the history of that path lists it. A directory is included
-    even then, because the path's history does not show its contents. ``current``: the current revision.
+    That includes those whose path is in use again, replaced directories, and ``path`` itself if it was deleted or
+    replaced with an ancestor. ``current``: the current revision.
     """
     history, found = PathHistory(db, current), list[PastVersion]()
     points = _RestorePoints(db)
@@ -133,8 +141,12 @@ def list_recent_deletions(
                 if removed is None:
                     if len(found) == count:
                         found += _locked_versions_deleted_at(db, history, path, revision, limit - count)
-                elif is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
-                    found += points.adjust(_version_deleted_at(history, removed, revision))
+                elif not is_gone:  # it was undeleted
+                    continue
+                elif paths.is_inside(removed, path):
+                    found += points.adjust(_version_deleted_at(db, history, removed, revision))
+                elif paths.is_inside(path, removed) and _existed_at(db, path, revision - 1):
+                    found += _version_deleted_at(db, history, path, revision)
     return HistoryPage(found, [])
 
 
@@ -158,12 +170,29 @@ def _locked_versions_deleted_at(
     ]
 
 
-def _version_deleted_at(history: PathHistory, path: str, revision: int) -> list[PastVersion]:
-    """Return the version of a path deleted at ``revision``, unless it is a file whose path was reused later."""
-    last = history.read_page(path, 1).entries
-    if last and last[0].until != revision:
-        last = [one for one in history.read_page(path, 1, revision).entries if one.stat.is_directory]
-    return [one for one in last if one.removed and one.until == revision]
+def _existed_at(db: sqlite3.Connection, path: str, revision: int) -> bool:
+    try:
+        return namespace.find(db, path, revision) is not None
+    except Pruned:
+        return False
+
+
+def _version_deleted_at(db: sqlite3.Connection, history: PathHistory, path: str, revision: int) -> list[PastVersion]:
+    """Return the version of a path that was deleted at ``revision``, unless it is gone or has been restored."""
+    for one in islice(history.iter_for_read(path, revision), limits.PAGE_SCAN_ENTRIES_MAX):
+        if isinstance(one, VersionSpan):
+            if one.until != revision or _has_same_data_now(db, path, one):
+                break
+            return [one._replace(removed=True).to_past_version(db, path)]
+        if isinstance(one, int) and 0 < one < revision:  # all that follows has ended earlier
+            break
+    return []
+
+
+def _has_same_data_now(db: sqlite3.Connection, path: str, deleted: VersionSpan) -> bool:
+    """Return True if a file is back at its path as a copy, as after a rollback."""
+    present = namespace.find(db, path) if deleted.is_file else None
+    return present is not None and (present.content, present.size) == (deleted.version.content, deleted.version.size)
 
 
 def backfill_removal_table(db: sqlite3.Connection) -> None:

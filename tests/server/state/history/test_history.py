@@ -11,6 +11,7 @@ from raftfs.errors import Pruned
 from raftfs.server.state import PastVersion
 from raftfs.server.state.commands import (
     Code,
+    Command,
     CommitFile,
     Copy,
     MakeDirectory,
@@ -108,9 +109,14 @@ def test_removals_are_listed_recursively(driver: Driver) -> None:
     driver.do(Transaction([], [Remove("/d/e/file"), MakeDirectory("/d/empty"), Remove("/d/again")]))
     page = driver.reader.run_query(read_recent_deletions, "/d", limit=9)
     found = [(one.stat.path, one.stat.size, one.removed) for one in page.entries]
-    assert found == [("/d/again", 5, True), ("/d/e/file", 5, True), ("/d/e", 0, True), ("/d/e/folder", 0, True)], (
-        "a directory is there also if its path is in use again, and a file once"
-    )
+    assert found == [
+        ("/d/again", 5, True),
+        ("/d/e/file", 5, True),
+        ("/d/e", 0, True),
+        ("/d/e/folder", 0, True),
+        ("/d/e/file", 9, True),
+        ("/d/again", 8, True),
+    ]
     assert page.next is None
     first = driver.reader.run_query(read_recent_deletions, "/d", limit=3)
     assert first.next is not None
@@ -129,6 +135,42 @@ def test_removals_are_listed_recursively(driver: Driver) -> None:
             Code.REPLACED,
         )
     assert driver.read("/d/e/folder/below") == b"/d/e/folder/below"
+
+
+def trash_of(driver: Driver, path: str = "/") -> list[tuple[str, int]]:
+    return [(one.stat.path, one.at) for one in driver.reader.run_query(read_recent_deletions, path, limit=9).entries]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        Rename("/new", "/old", replace=True),
+        Copy("/new", "/old", replace=True),
+        Undelete("/new", 3, "/old", replace=True),
+        Transaction([], [Remove("/new", recursive=True), Undelete("/new", target="/old", replace=True)]),
+    ],
+    ids=["rename", "copy", "restore of a revision", "restore from the trash"],
+)
+def test_replaced_directory_is_in_the_trash(driver: Driver, command: Command) -> None:
+    for path in ("/old/both/wedding", "/new/both/today", "/new/only/today"):
+        driver.put(path, path.encode(), parents=True)
+    assert driver.do(command).code < Code.NOT_FOUND
+    assert trash_of(driver) == trash_of(driver, "/old") == [("/old", 3)]
+    assert trash_of(driver, "/old/both") == [("/old/both", 3)]
+    assert trash_of(driver, "/old/only") == []
+    driver.do(Undelete("/old", 3, "/back"))
+    assert driver.read("/back/both/wedding") == b"/old/both/wedding"
+
+
+def test_deleted_file_stays_in_the_trash_until_it_is_back(driver: Driver) -> None:
+    driver.put("/f", b"first")
+    driver.put("/other")
+    driver.do(Remove("/f"))
+    driver.put("/f", b"second")
+    assert trash_of(driver) == [("/f", 2)]
+    driver.do(Undelete("/f", 1, replace=True))  # a copy, as by a rollback
+    assert driver.read("/f") == b"first"
+    assert trash_of(driver) == []
 
 
 def test_removals_are_pruned_with_the_history(driver: Driver) -> None:

@@ -440,7 +440,15 @@ class Model:
             return Expected(Code.OK, self.revision, command.target, node)
         return self.add_copy(self.tree, source, target, command.target)
 
-    def add_copy(self, tree: dict[Names, ModelEntry], source: Names, target: Names, path_of_target: str) -> Expected:
+    def add_copy(
+        self,
+        tree: dict[Names, ModelEntry],
+        source: Names,
+        target: Names,
+        path_of_target: str,
+        *,
+        keeps_creation_time: bool = False,
+    ) -> Expected:
         entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(tree, source))
         code = Code.REPLACED if target in self.tree else Code.CREATED
         originals = {path: entry for path, entry in tree.items() if path[: len(source)] == source}
@@ -463,6 +471,8 @@ class Model:
             )
             if old is not None and not old.is_directory:
                 copied = replace(copied, identity=old.identity, created_ms=old.created_ms)
+            elif old is not None and path == source and keeps_creation_time:
+                copied = replace(copied, created_ms=old.created_ms)
             self.tree[target + path[len(source) :]] = copied
         return Expected(code, self.commit(count), path_of_target, self.tree[target])
 
@@ -497,12 +507,14 @@ class Model:
             if is_wrong or condition.exists != (node is not None):
                 raise ModelRejection(Code.PRECONDITION_FAILED)
         tree, uploads, revision = dict(self.tree), dict(self.uploads), self.revision
+        quotas, lifecycles = dict(self.quotas), dict(self.lifecycles)
         done = []
         try:
             for operation in command.operations:
                 done.append(self.execute(operation))
         except ModelRejection as refuse:
             self.tree, self.uploads = tree, uploads
+            self.quotas, self.lifecycles = quotas, lifecycles
             del self.history[revision + 1 :], self.times[revision + 1 :]
             raise ModelRejection(refuse.code) from None
         return Expected(Code.OK, self.revision, done=tuple(done))
@@ -573,8 +585,42 @@ class Model:
             raise ModelRejection(Code.NOT_FOUND)
         self.check_parent(target, command.parents)
         self.check_replaced(tree[source], self.tree.get(target), command.replace)
+        old = self.tree.get(target)
+        predecessors = self.subtree(self.tree, target)
+        with_rules = [names for names in predecessors if lifecycle.in_effect(self, (*target, *names))]
         if revision < self.oldest or not self.was_removed(source, revision):
-            return self.add_copy(tree, source, target, path_of_target)
+            if old is None and source == target:
+                predecessors = self.subtree_in_trash(source, revision)
+            expected = self.add_copy(tree, source, target, path_of_target, keeps_creation_time=True)
+        else:
+            expected = self.relink(tree, source, target, path_of_target)
+        for names, node in self.subtree(self.tree, target).items():
+            if not node.is_directory or names not in predecessors:
+                continue
+            if self.quotas.get(predecessors[names].identity, (None, None)) != (None, None):
+                self.quotas[node.identity] = self.quotas.pop(predecessors[names].identity)
+            if names in with_rules:
+                self.lifecycles[*target, *names] = self.lifecycles[*target, *names]._replace(since=self.revision)
+        return expected
+
+    def subtree(self, tree: dict[Names, ModelEntry], top: Names) -> dict[Names, ModelEntry]:
+        """Return the entries at and below ``top``, by their paths relative to it."""
+        return {path[len(top) :]: node for path, node in tree.items() if path[: len(top)] == top}
+
+    def subtree_in_trash(self, names: Names, revision: int) -> dict[Names, ModelEntry]:
+        """Return the last state of the entry that a path had at ``revision``, if it next lost that name by its own
+        deletion, and is still in the trash."""
+        parent, identity = self.history[revision][names[:-1]].identity, self.history[revision][names].identity
+        for later in range(revision + 1, self.revision + 1):
+            tree = self.history[later]
+            path = next(((*above, names[-1]) for above, node in tree.items() if node.identity == parent), None)
+            if path is None or (path in tree and tree[path].identity == identity):
+                continue
+            reappears = any(node.identity == identity for after in self.history[later:] for node in after.values())
+            return {} if reappears or later <= self.oldest else self.subtree(self.history[later - 1], path)
+        return {}
+
+    def relink(self, tree: dict[Names, ModelEntry], source: Names, target: Names, path_of_target: str) -> Expected:
         tree = {path: node for path, node in tree.items() if node.identity not in self.ended}
         entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(tree, source))
         code = Code.REPLACED if target in self.tree else Code.CREATED

@@ -25,6 +25,7 @@ let cursor = null; // the cursor of the next page
 let rows = new Map(); // by path and revision: {entry, box, element}
 let generation = 0; // only the latest of several concurrent requests counts
 let reloadTimer = 0;
+const restoring = new Set();
 
 const title = make("h2", {id: "deleted-title", class: "place"});
 const selectAllBox = make("input", {type: "checkbox", "aria-label": "Select all", onchange: () => selectAll(selectAllBox.checked)});
@@ -52,9 +53,16 @@ function selectAll(on) {
   showSelection();
 }
 
-async function restore(entries) {
-  await restoreDeleted(entries);
-  await reload();
+/** Restore entries, except those that are being restored already, as after a double click. */
+async function restore(selected) {
+  const entries = selected.filter(entry => !restoring.has(entry));
+  for (const entry of entries) restoring.add(entry);
+  try {
+    await restoreDeleted(entries);
+    await reload();
+  } finally {
+    for (const entry of entries) restoring.delete(entry);
+  }
 }
 
 function makeRow(entry) {
@@ -123,8 +131,8 @@ export function openTrash(rest) {
   reload();
 }
 
-/** Reload the trash when entries are created or removed. */
+/** Reload the trash when entries are created, removed or replaced. */
 export const watchTrash = () => onEvent(event => {
-  const isRelevant = event.changes?.some(({change}) => change === "removed" || change === "created");
+  const isRelevant = event.changes?.some(({change, replaced}) => change === "removed" || change === "created" || replaced);
   if (isRelevant && !reloadTimer && trashView.checkVisibility()) reloadTimer = setTimeout(() => { reloadTimer = 0; reload(); }, RELOAD_DELAY_MS);
 });
