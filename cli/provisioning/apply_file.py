@@ -188,7 +188,7 @@ class DirectorySpec(ConfigModel):
     public: Literal["no", "read", "list"] | None = None
     object_lock: bool | None = None
     default_retention: ObjectLockConfigRequest | None = None
-    rules: list[RuleSpec] = Field(default_factory=list, max_length=limits.LIFECYCLE_RULES_MAX)
+    rules: list[RuleSpec] | None = Field(default=None, max_length=limits.LIFECYCLE_RULES_MAX)
     cors: list[CorsSpec] | None = Field(default=None, max_length=limits.S3_CORS_RULES_MAX)
     tags: dict[str, str] | None = None
     ownership: ObjectOwnership | None = None
@@ -234,7 +234,7 @@ class DirectorySpec(ConfigModel):
             raise ValueError("default_retention requires object_lock = true")
         if self.object_lock and self.versioning is False:
             raise ValueError("object_lock requires versioning")
-        _require_unique("the rule", (rule.id for rule in self.rules))
+        _require_unique("the rule", (rule.id for rule in self.rules or ()))
 
 
 class _CredentialSpec(ConfigModel):

@@ -203,14 +203,20 @@ class Reconciler:
             )
 
     async def _apply_rules(self, spec: DirectorySpec) -> None:
-        if not spec.rules:
+        if spec.rules is None:
             return
         found = await self._client.admin.lifecycle.show(spec.path) if await self._find(spec) else None
         present = {rule.id: rule for rule in found.rules} if found else {}
-        if changed := {rule.id: rule.to_rule() for rule in spec.rules if present.get(rule.id) != rule.to_rule()}:
-            rules, version = [*(present | changed).values()], found.version if found else 0
-            write = partial(self._client.admin.lifecycle.set, spec.path, rules, if_version=version)
-            await self._change(f"set lifecycle rule {', '.join(changed)}", write)
+        wanted = {rule.id: rule.to_rule() for rule in spec.rules}
+        actions = []
+        if changed := [name for name, rule in wanted.items() if present.get(name) != rule]:
+            actions.append(f"set lifecycle rule {', '.join(changed)}")
+        if removed := [name for name in present if name not in wanted]:
+            actions.append(f"remove lifecycle rule {', '.join(removed)}")
+        if actions:
+            version = found.version if found else 0
+            write = partial(self._client.admin.lifecycle.set, spec.path, [*wanted.values()], if_version=version)
+            await self._change("; ".join(actions), write)
 
     async def _apply_public(self, spec: DirectorySpec) -> None:
         if spec.public is None:

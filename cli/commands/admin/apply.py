@@ -37,8 +37,9 @@ def apply(
 
     The file describes directories with their bucket settings, history policies, quotas, lifecycle rules, object lock
     and public access; S3 keys, tokens, access policies, users and service accounts; bindings; and cluster settings.
-    The command changes only what differs, and removes nothing that the file does not mention, so it is safe to repeat.
-    On a terminal, lowering a history policy or reducing the history to less than half needs a confirmation.
+    The command changes only what differs, so it is safe to repeat. A list such as `rules` replaces the present one, but
+    directories and credentials that the file does not mention stay. On a terminal, lowering a history policy or
+    reducing the history to less than half needs a confirmation.
     """
     confirmation = Confirmation(yes=yes or dry_run)
     wanted = load_apply_file(file, confirmation)
@@ -86,7 +87,8 @@ async def _find_drastic_changes(client: AsyncClient, wanted: ApplyFile, wait_s: 
     await Reconciler(client, lambda _: None).apply(ApplyFile(), wait_s=wait_s)  # only waits for the cluster
     warnings = await find_drastic_settings(client, wanted.settings.model_dump(exclude_unset=True))
     for directory in wanted.directories:
-        warnings += await find_drastic_rules(client, directory.path, [rule.to_rule() for rule in directory.rules])
+        rules = [rule.to_rule() for rule in directory.rules or ()]
+        warnings += await find_drastic_rules(client, directory.path, rules)
         if directory.history_limits:
             warnings += await find_lowered_policy(client, directory.path, directory.history_limits)
     return warnings

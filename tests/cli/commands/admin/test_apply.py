@@ -80,11 +80,20 @@ def test_what_the_file_does_not_mention_stays(raftfs: Raftfs, fs: Client) -> Non
     fs.admin.quotas.set("/kept", files_max=5, bytes_max=9)
     fs.admin.lifecycle.set("/kept", [other])
     fs.shares.create("/kept", public=True)
-    converge(raftfs, '[[directories]]\npath = "/kept"\nquota_bytes = "unlimited"\nrules = [{id = "a", expire = "9d"}]')
+    converge(raftfs, '[[directories]]\npath = "/kept"\nquota_bytes = "unlimited"')
     assert (fs.admin.quotas.show("/kept").files_max, fs.admin.quotas.show("/kept").bytes_max) == (5, None)
-    assert fs.admin.lifecycle.show("/kept").rules == [other, LifecycleRule(id="a", expire_s=9 * 86_400)]
+    assert fs.admin.lifecycle.show("/kept").rules == [other]
     assert not fs.buckets.show("kept").expendable_history
     assert "/kept" in [share.path for share in fs.shares.list()]
+
+
+def test_rules_are_the_complete_list(raftfs: Raftfs, fs: Client) -> None:
+    directory = '[[directories]]\npath = "/expiring"\nrules = '
+    converge(raftfs, directory + '[{id = "week", expire = "7d"}, {id = "old", keep = 3}]')
+    converge(raftfs, directory + '[{id = "year", expire = "365d"}, {id = "old", keep = 3}]')
+    assert [rule.id for rule in fs.admin.lifecycle.show("/expiring").rules] == ["year", "old"]
+    converge(raftfs, directory + "[]")
+    assert fs.admin.lifecycle.show("/expiring").rules == []
 
 
 @pytest.mark.parametrize("name", ["declared", "Not_For_AWS"])
