@@ -2,6 +2,7 @@
 requested command is imported, except for ``help all``, which lists all commands."""
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 from importlib import import_module
 from itertools import takewhile
 from typing import Annotated, Any, Final
@@ -109,6 +110,7 @@ _HINTS_OF_GROUP: Final = {"mb": "bucket", "rb": "bucket"}
 _COMMAND_PATHS: Final = {
     word: path for panel in (*_COMMANDS_BY_HEADING.values(), _HIDDEN_COMMANDS) for word, path in panel.items()
 }
+_IN_SHELL: Final = "in shell"
 _VISIBLE_COMMANDS: Final = [word for word in _COMMAND_PATHS if word not in _HIDDEN_COMMANDS]
 
 
@@ -169,6 +171,12 @@ class _RootGroup(help_text.CliGroup):
     def list_commands(self, ctx: Any) -> list[str]:
         return list(self.commands)
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        rest = super().parse_args(ctx, args)
+        if ctx.obj == _IN_SHELL:  # these options are the session's defaults, which a line may override
+            ctx.meta[help_text.GIVEN_OPTIONS_KEY].clear()
+        return rest
+
     def format_help(self, ctx: Any, formatter: Any) -> None:
         formatter.write(help_topics.OVERVIEW)
 
@@ -217,7 +225,8 @@ def shell() -> None:
     if selection.credential_options():
         selection.pin_current_cluster()  # the credentials must not follow a change of the cluster
     options = connection.global_options_as_arguments()
-    raise typer.Exit(run_shell(run, _VISIBLE_COMMANDS, connection.endpoints(), options, aliases=_HIDDEN_COMMANDS))
+    run_line = partial(run, in_shell=True)
+    raise typer.Exit(run_shell(run_line, _VISIBLE_COMMANDS, connection.endpoints(), options, aliases=_HIDDEN_COMMANDS))
 
 
 def _complete_help_subject(incomplete: str) -> list[str]:
@@ -262,7 +271,7 @@ def _help_of_command(context: Any, words: list[str]) -> str:
     return str(context.get_help())
 
 
-def run(arguments: list[str]) -> int:
+def run(arguments: list[str], *, in_shell: bool = False) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
     connection.clear_recorded_options()
     output.set_json_mode(False)
@@ -273,7 +282,7 @@ def run(arguments: list[str]) -> int:
         # As in `raftfs help ls -l`, any options belong to the command that is named.
         arguments = list(takewhile(lambda word: not word.startswith("-"), arguments))
     try:
-        code = app(args=arguments, prog_name="raftfs", standalone_mode=False)
+        code = app(args=arguments, prog_name="raftfs", standalone_mode=False, obj=_IN_SHELL if in_shell else None)
     except Exception as error:
         return output.report_error(error)
     return code if isinstance(code, int) else exit_codes.OK

@@ -45,7 +45,7 @@ def set_endpoints(endpoints: list[str]) -> None:
 
 
 def _record_option(context: typer.Context, option: typer.CallbackParam, value: Any) -> Any:
-    """Record an option given on the command line. The last occurrence wins, before or after the command name."""
+    """Record an option given on the command line, before or after the command name."""
     if option.name == "token":
         value = redact(value)
     source = context.get_parameter_source(str(option.name))

@@ -5,12 +5,13 @@ Typer's own formatter leaves too little width for the descriptions.
 
 import inspect
 import textwrap
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, Final, Literal, NamedTuple, Union, get_args, get_origin
 
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.help_topics import Topic
@@ -45,12 +46,33 @@ class _CompactHelpMixin:
         formatter.write("\n\n".join(blocks) + "\n")
 
 
+GIVEN_OPTIONS_KEY: Final = "raftfs.given_options"  # in ``Context.meta``, which all levels of a command share
 RAW_ARGS_KEY: Final = "raftfs.words"
 """The key in ``ctx.meta`` for a command's unparsed arguments, needed by options whose order matters."""
 
 
+def _reject_repeated_options(command: Any, ctx: Any, args: list[str]) -> None:
+    """Fail if the parser would drop a value. The connection options are accepted before and after each word of a
+    command, and only the last of these places would count, even for an option that takes a list."""
+    if ctx.resilient_parsing:
+        return
+    _, _, given = command.make_parser(ctx).parse_args([*args])
+    earlier = ctx.meta.setdefault(GIVEN_OPTIONS_KEY, set())
+    for option, count in Counter(given).items():
+        if not isinstance(option, TyperOption) or (option.is_flag and not option.secondary_opts):
+            continue
+        names = " / ".join([*option.opts, *option.secondary_opts])
+        if count > 1 and not option.multiple:
+            ctx.fail(f"{names} is given more than once, but takes a single value")
+        identity = (option.name, option.rich_help_panel)  # a command's own option may be named like a connection option
+        if identity in earlier:
+            ctx.fail(f"{names} is given both before and after the command")
+        earlier.add(identity)
+
+
 class CliCommand(_CompactHelpMixin, TyperCommand):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        _reject_repeated_options(self, ctx, args)
         ctx.meta[RAW_ARGS_KEY] = [*args]
         return super().parse_args(ctx, args)
 
@@ -62,6 +84,7 @@ class CliGroup(_CompactHelpMixin, TyperGroup):
         if not args and not ctx.resilient_parsing:
             output.print_lines(*ctx.get_help().splitlines())
             ctx.exit(exit_codes.USAGE)
+        _reject_repeated_options(self, ctx, args)
         return super().parse_args(ctx, args)
 
 

@@ -1,5 +1,6 @@
 """Command dispatch: command names, global options, help and the fast path."""
 
+import io
 import json
 import os
 import subprocess
@@ -48,6 +49,32 @@ def test_unknown_command_suggests_the_raftfs_equivalent(
 ) -> None:
     assert run([word, "/a"]) == exit_codes.USAGE
     assert meant in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("diff /a --at mon --at=tue", "--at is given more than once"),
+        ("sync a raftfs:/a -j 1 --jobs 2", "--jobs / -j is given more than once"),
+        ("ls --direct --no-direct", "--direct / --no-direct is given more than once"),
+        ("--timeout 1 --timeout 2 ls", "--timeout is given more than once"),
+        ("--timeout 1 ls --timeout 2", "--timeout is given both before and after"),
+        ("snapshot -e http://127.0.0.1:1 list -e http://127.0.0.1:2", "-e is given both before and after"),
+    ],
+)
+def test_repeated_option_is_rejected(raftfs: Raftfs, line: str, message: str) -> None:
+    done = raftfs(*line.split())
+    assert done.code == exit_codes.USAGE
+    assert message in done.err
+
+
+def test_shell_line_overrides_an_option_of_the_session_but_cannot_repeat_one(
+    raftfs: Raftfs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(b"stat / --timeout 40\n"))))
+    assert raftfs("--timeout", "50", "shell").code == exit_codes.OK
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(b"stat / --at 1h --at 2h\n"))))
+    assert "--at is given more than once" in raftfs("shell").err
 
 
 def test_unreachable_default_endpoint_suggests_dev_up(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -323,15 +323,15 @@ def find(
     tops: Annotated[
         list[str] | None, store_paths.path_argument(metavar="PATH", help="Where to search. Default: /.")
     ] = None,
-    name: Annotated[
-        str | None,
+    names: Annotated[
+        list[str] | None,
         typer.Option("--name", "-name", metavar="PATTERN", help="Match names against a pattern such as '*.csv'."),
     ] = None,
-    kind: Annotated[
-        Literal["f", "d"] | None, typer.Option("--type", "-type", help="Match only files (f) or directories (d).")
+    kinds: Annotated[
+        list[Literal["f", "d"]] | None, typer.Option("--type", "-type", help="Match only files (f) or directories (d).")
     ] = None,
-    size: Annotated[
-        str | None,
+    sizes: Annotated[
+        list[str] | None,
         typer.Option(
             "--size",
             "-size",
@@ -339,8 +339,8 @@ def find(
             help="Match files larger than (+N), smaller than (-N) or exactly N bytes, such as +10M.",
         ),
     ] = None,
-    age: Annotated[
-        str | None,
+    ages: Annotated[
+        list[str] | None,
         typer.Option(
             "--age",
             "-mtime",
@@ -358,20 +358,27 @@ def find(
     ] = False,
     null: NulTerminated = False,
 ) -> None:
-    """Find files and directories by name, type, size, age and public access."""
-    if name is not None and "/" in name:
-        raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
-    # The files that are older than some age are often deleted by the next command of a pipe.
-    on_bare_m = Confirmation(yes=True).warn_about("--age") if (age or "").startswith("+") else accept_minutes
-    sizes = _parse_size_or_age_range(size, parse_size, "--size")
-    ages = _parse_size_or_age_range(age, partial(parse_whole_seconds, unit="d", on_bare_m=on_bare_m), "--age")
+    """Find files and directories by name, type, size, age and public access.
+
+    An entry must pass all tests, and each can be repeated: `-size +1k -size -1M` selects a range.
+    """
+    for pattern in names or ():
+        if "/" in pattern:
+            raise InvalidRequest(
+                f"the --name pattern {pattern} cannot contain a slash: pass the directory to search as PATH"
+            )
+    name = names[0] if names else None  # the server applies this one
+    other_names = [GlobMatcher(pattern) for pattern in (names or [])[1:]]
+    size_ranges = [_parse_size_or_age_range(size, parse_size, "--size") for size in sizes or ()]
+    age_ranges = [_parse_age_range(age) for age in ages or ()]
     now_ms = time.time() * 1000
 
     def matches(entry: Entry) -> bool:
         return (
-            (kind is None or entry.type[0] == kind)
-            and (sizes is None or (entry.type == "file" and entry.size in sizes))
-            and (ages is None or max(int(now_ms - _modified_ms(entry)) // 1000, 0) in ages)
+            all(matcher.matches([entry.name]) for matcher in other_names)
+            and all(entry.type[0] == kind for kind in kinds or ())
+            and all(entry.type == "file" and entry.size in wanted for wanted in size_ranges)
+            and all(max(int(now_ms - _modified_ms(entry)) // 1000, 0) in wanted for wanted in age_ranges)
         )
 
     tally = PublicTally()
@@ -439,10 +446,14 @@ async def _search_public(
         yield page
 
 
-def _parse_size_or_age_range(text: str | None, parse: Callable[[str], int], option: str) -> range | None:
+def _parse_age_range(text: str) -> range:
+    # The files that are older than some age are often deleted by the next command of a pipe.
+    on_bare_m = Confirmation(yes=True).warn_about("--age") if text.startswith("+") else accept_minutes
+    return _parse_size_or_age_range(text, partial(parse_whole_seconds, unit="d", on_bare_m=on_bare_m), "--age")
+
+
+def _parse_size_or_age_range(text: str, parse: Callable[[str], int], option: str) -> range:
     """Return the range that ``+10M`` (more than), ``-10M`` (less than) or ``10M`` (exactly) selects."""
-    if text is None:
-        return None
     with parsing_option(option):
         number = parse(text[1:] if text.startswith(("+", "-")) else text)
     if text[0] == "+":

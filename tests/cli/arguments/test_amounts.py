@@ -117,6 +117,9 @@ def test_files_take_units(tmp_path: Path) -> None:
         (["retention", "set", "/f", "governance", "6M"], "6mo for months"),
     ],
 )
-def test_invalid_options_are_usage_errors(words: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["--endpoint", "http://127.0.0.1:1", *words]) == USAGE
+def test_invalid_options_are_usage_errors(
+    words: list[str], message: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RAFTFS_ENDPOINTS", "http://127.0.0.1:1")
+    assert run(words) == USAGE
     assert message in capsys.readouterr().err

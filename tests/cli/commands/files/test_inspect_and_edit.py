@@ -114,6 +114,14 @@ def test_find_filters_by_name_type_size_and_age(raftfs: Raftfs, top: str, words:
     assert (done.code, sorted(done.out.splitlines())) == (0, [f"{top}/{name}" for name in found])
 
 
+def test_find_combines_repeated_tests(raftfs: Raftfs, top: str) -> None:
+    assert raftfs("find", top, "-size", "+6", "-size", "-8").out.split() == [f"{top}/d[1].csv"]
+    assert raftfs("find", top, "-name", "*.txt", "-name", "a*").out.split() == [f"{top}/a.txt"]
+    for tests in (["-mtime", "+30", "-mtime", "-60"], ["-type", "f", "-type", "d"]):
+        done = raftfs("find", top, *tests)
+        assert (done.code, done.out) == (0, "")
+
+
 def test_diff_compares_versions_stored_files_and_local_files(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "new.txt").write_text("new\n")
     assert raftfs("diff", f"{top}/a.txt").code == exit_codes.NOT_FOUND
