@@ -87,7 +87,7 @@ _TrashDays = Annotated[
     typer.Option(
         metavar="DAYS",
         parser=parse_days,
-        help="With --both: days to keep replaced and deleted local files. Default: 7.",
+        help="Days to keep local files in the trash; 0 empties and disables it. Default: 7.",
     ),
 ]
 
@@ -123,12 +123,12 @@ def sync(
     interruption, run the command again. A file that cannot be read or replaced is reported and skipped, and --delete
     then deletes nothing.
 
-    A file that differs is overwritten even if it is newer in DST, and a warning lists such files. To merge several
-    directories into one, use --update, which keeps the newer version of each file.
+    A file that is newer in DST is replaced too, and stays in the store's history or in a local trash directory. To
+    merge several directories into one, use --update, which keeps the newer version of each file.
 
     With --both, changes since the last run on this host propagate in both directions. If a file changed on both sides,
-    both versions are kept and the local one is renamed. Local files that are overwritten or deleted are moved to a
-    trash directory. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
+    both versions are kept and the local one is renamed. Local files that are overwritten or deleted are moved to
+    the trash. After a rollback of the store, both sides are merged and nothing is deleted or overwritten.
 
     The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
     only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
@@ -138,15 +138,17 @@ def sync(
         raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
     _reject_conflicting_options(sides, both=both, changes=delete or update, at=at)
     _select_clusters(sides)
-    _reject_unused_options(both, delete, resync, trash_days, max_delete)
+    _reject_unused_options(sides, both, delete, resync, trash_days, max_delete)
     how: dict[str, Any] = {
         "exclude": _collect_filter_patterns(context.meta[RAW_ARGS_KEY]),
         "max_delete": max_delete,
         "dry_run": dry_run,
         "concurrency": jobs,
     }
+    if trash_days is not None:
+        how["trash_days"] = trash_days
     if both:
-        how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
+        how["resync"] = resync
         _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)
         return
     with reporting_omissions() as omissions:
@@ -156,8 +158,8 @@ def sync(
             how["on_error"] = omissions.add if sides[0].local is None else skipped.add
             done = connection.run_with_client(lambda client: _sync_one_way(client, *sides, other_token, at, how))
         _print_one_way_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
-        if done.newer and not quiet and not output.is_json_mode():
-            _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
+        if not quiet and not output.is_json_mode():
+            _report_newer_files(done, update=update, dry_run=dry_run)
         if omissions.errors and done.kept and not output.is_json_mode():
             output.say(f"raftfs: --delete was skipped, so these entries remain in DST: {_join_first_names(done.kept)}")
     if skipped.entries:
@@ -167,10 +169,17 @@ def sync(
 
 
 def _reject_unused_options(
-    both: bool, delete: bool, resync: bool, trash_days: float | None, max_delete: float | None
+    sides: tuple[SyncSide, SyncSide],
+    both: bool,
+    delete: bool,
+    resync: bool,
+    trash_days: float | None,
+    max_delete: float | None,
 ) -> None:
-    if not both and (resync or trash_days is not None):
-        raise InvalidRequest("--resync and --trash-days require --both")
+    if resync and not both:
+        raise InvalidRequest("--resync requires --both")
+    if trash_days is not None and not both and sides[1].local is None:
+        raise InvalidRequest("--trash-days requires --both or a local DST")
     if max_delete is not None and not (both or delete):
         raise InvalidRequest("--max-delete requires --delete or --both")
 
@@ -350,15 +359,14 @@ def _print_one_way_result(
         output.print_lines(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
 
 
-def _warn_about_newer_files(names: list[str], *, update: bool, dry_run: bool) -> None:
-    named = _join_first_names(names)
-    if update:
+def _report_newer_files(done: SyncSummary, *, update: bool, dry_run: bool) -> None:
+    named = _join_first_names(done.newer)
+    if named and update:
         output.say(f"{'would keep' if dry_run else 'kept'} files that are newer in DST: {named}")
-    else:
-        output.say(
-            f"{'would overwrite' if dry_run else 'overwrote'} files that are newer in DST (use --update to keep "
-            f"them): {named}"
-        )
+    elif named:
+        output.say(f"{'would replace' if dry_run else 'replaced'} files that are newer in DST: {named}")
+    if done.trash:
+        output.say(f"the newer files are in the trash: {_join_first_names(done.trash)}")
 
 
 def _join_first_names(names: list[str]) -> str:

@@ -104,6 +104,8 @@ class SyncSummary:
     in ``changed``."""
     refusal: str | None = None
     """After a dry run: the reason why a real run would abort instead of deleting the files in ``kept``."""
+    trash: list[str] = field(default_factory=list)
+    """The directories of the local trash to which ``sync.get`` has moved newer files."""
 
 
 @dataclass(frozen=True, slots=True)

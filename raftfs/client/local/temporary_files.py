@@ -18,7 +18,7 @@ STAGED: Final = ".raftfs-sync-"
 """The name prefix of the staging directories into which ``sync.both`` downloads files."""
 
 TRASH_DIR: Final = ".raftfs-trash"
-"""The trash directory of ``sync.both`` on file systems that do not hold the user's state directory."""
+"""The trash directory of a sync on file systems that do not hold the user's state directory."""
 
 PARTIAL_FILE_PATTERNS: Final = (f".*.{'[0-9a-f]' * 12}.part", ".*.sync.part")
 """Exclude patterns for the unfinished downloads of ``files`` and ``delta_download``."""

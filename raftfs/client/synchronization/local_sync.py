@@ -14,7 +14,7 @@ import stat as stat_flags
 import sys
 from collections.abc import Collection, Container, Iterable, Mapping
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
@@ -37,7 +37,13 @@ from raftfs.client.local.modes import metadata_for_upload
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
-from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, LocalUpdateGuard, unchanged_condition
+from raftfs.client.synchronization.trash import validate_trash_days
+from raftfs.client.synchronization.update_guard import (
+    TARGET_CHANGED_ERRORS,
+    LocalUpdateGuard,
+    NewerFileKeeper,
+    unchanged_condition,
+)
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import (
@@ -76,6 +82,7 @@ class SyncOptions(NamedTuple):
     excluded: ExcludeRules = ExcludeRules()
     revision: StoreRevision | None = None  # of the source; None for the current revision
     max_delete: float | None = None  # percentage of the target's files
+    trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT  # for a local target
 
 
 @dataclass
@@ -500,6 +507,7 @@ async def remove_type_conflicts(client: StoreCalls, plan: OneWaySyncPlan, stored
 async def sync_from_store(
     client: FileTransferMixin, top: str, local: Path, options: SyncOptions, omissions: Omissions, holds: ReadHolds
 ) -> SyncSummary:
+    validate_trash_days(options.trash_days)
     excluded = options.excluded.with_priority_patterns(temporary_files.internal_exclude_patterns(local))
     listed, revision = await list_remote_tree(
         client, top, revision=options.revision, excluded=excluded, omissions=omissions, holds=holds
@@ -528,30 +536,41 @@ async def sync_from_store(
     if options.dry_run:
         return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not omissions.errors)
     await target.create_top(client, at=revision)
+    keeper = await to_thread(NewerFileKeeper, local, stats, options.trash_days)
+    await run_in_thread(keeper.delete_expired_files)
     displaced = _DisplacedEntries(target)
+
+    def displace(name: str) -> None:
+        if name in stats and stats[name].st_mtime_ns > entry_mtime_ns(stored[name]):
+            keeper.keep(name, follows_link=False)
+        if os.path.lexists(target.path_of(name)):  # on a file system without hard links, it is only in the trash now
+            displaced.move_aside(name)
+
     try:
-        await target.try_each(plan.type_conflicts + unlinked, displaced.move_aside)
+        await target.try_each(plan.type_conflicts + unlinked, displace)
         linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
         await target.create_directories({name: entry for name, entry in stored.items() if name not in linked})
         needed = {name: files[name] for name in sizes if not target.is_omitted(name)}
         together = 2 * len(needed) > len(files)
-        for name in await _download_files(client, target, needed, stats, options, revision, together=together):
+        for name in await _download_files(client, target, needed, stats, keeper, options, revision, together=together):
             plan.newer.append(name)
             del sizes[name], files[name]
     finally:
         await run_in_thread(displaced.put_back_unless_replaced)
+        trash = await run_in_thread(keeper.flush)
     sizes = {name: size for name, size in sizes.items() if not target.is_omitted(name)}
     executables = [name for name, entry in files.items() if is_executable(entry.metadata) and name not in linked]
     await target.try_each(executables, lambda name: _make_executable(target.path_of(name), files[name]))
     await target.remove_abandoned_downloads(listed)
     if omissions.errors:  # an extra file may be the only copy of one that was left out
-        return plan.summary(sizes, (), [*scan.extra, *displaced.new_names.values()])
+        return replace(plan.summary(sizes, (), [*scan.extra, *displaced.new_names.values()]), trash=trash)
     # Also if nothing has changed: a killed run may have left names unflushed.
     await run_in_thread(durability.flush_directories, map(target.path_of, ["", *stored.keys() - files.keys()]))
     replaced = (await target.try_each(displaced.new_names, displaced.delete)).keys() & plan.type_conflicts
     removed = await target.try_each(reversed(scan.extra), lambda name: scan.extra[name].remove_if_unchanged())
     await run_in_thread(durability.flush_directories, [(local / n).parent for n in (*removed, *displaced.new_names)])
-    return plan.summary(sizes, [*replaced, *(name for name, is_removed in removed.items() if is_removed)])
+    summary = plan.summary(sizes, [*replaced, *(name for name, is_removed in removed.items() if is_removed)])
+    return replace(summary, trash=trash)
 
 
 async def _compare_stored_files(
@@ -627,6 +646,7 @@ async def _download_files(
     target: LocalTarget,
     files: RemoteEntries,
     compared: Mapping[str, os.stat_result],
+    keeper: NewerFileKeeper,
     options: SyncOptions,
     revision: StoreRevision,
     *,
@@ -635,7 +655,18 @@ async def _download_files(
     """Download the large files one at a time, each in concurrent chunks, and then all other files. Return those that
     ``update`` has skipped, because they were written since the comparison."""
     guard = LocalUpdateGuard({target.path_of(name): compared[name] for name in files.keys() & compared.keys()})
-    may_replace = guard.may_replace if options.update else None
+    names = {target.path_of(name): name for name in files}
+
+    def may_replace(path: Path) -> bool:
+        is_as_compared = guard.may_replace(path)
+        if options.update:
+            return is_as_compared
+        name = names[path]
+        is_newer = name in compared and compared[name].st_mtime_ns > entry_mtime_ns(files[name])
+        if is_newer or not is_as_compared:
+            keeper.keep(name, follows_link=not stored_links.is_stored_link(files[name]))
+        return True
+
     links = {entry.path: entry.size for entry in files.values() if stored_links.is_stored_link(entry)}
     sizes = {entry.path: entry.size for entry in files.values() if entry.path not in links}
     times = {entry.path: entry_mtime_ns(entry) for entry in files.values()}
@@ -667,7 +698,7 @@ async def _download_files(
             may_replace=may_replace,
         )
     await target.download_links(client, links, may_replace, at=revision)
-    return [name for name in files if guard.changed and target.path_of(name) in guard.changed]
+    return [name for name in files if options.update and target.path_of(name) in guard.changed]
 
 
 class _LocalOnlyEntry(NamedTuple):

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
 
 from raftfs import limits
 from raftfs.client.api.namespace import Namespace, call
@@ -23,8 +22,6 @@ lazy from raftfs.client.local.filters import ExcludeRules
 lazy from raftfs.client.synchronization import local_sync, remote_sync
 lazy from raftfs.client.synchronization.restore import restore
 lazy from raftfs.client.synchronization.two_way import TwoWayOptions, sync_two_way
-
-SYNC_TRASH_DAYS_DEFAULT: Final = 7  # how long sync --both retains the local files that it replaces or deletes
 
 
 class Sync[C](Namespace[C]):
@@ -79,6 +76,7 @@ class Sync[C](Namespace[C]):
         update: bool = False,
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
+        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         revision: StoreRevision | None = None,
         at: Moment | None = None,
@@ -87,7 +85,8 @@ class Sync[C](Namespace[C]):
         on_error: OnUnreadable | None = None,
     ) -> SyncSummary:
         """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
-        downloaded.
+        downloaded. A newer local file is moved to the trash of ``sync.both`` before it is replaced, and stays there for
+        ``trash_days``.
 
         ``revision`` or ``at`` selects a past state of ``remote``, as for ``read``. The other arguments are the same as
         for ``sync.put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
@@ -99,7 +98,7 @@ class Sync[C](Namespace[C]):
         local = remote_spellings.require_local_destination(local)
         resolved = await self._client._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete, trash_days
         )
         omissions = Omissions(on_error)
         with self._client._new_holds() as holds:
@@ -156,7 +155,7 @@ class Sync[C](Namespace[C]):
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         resync: bool = False,
-        trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
+        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,

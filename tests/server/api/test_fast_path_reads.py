@@ -186,7 +186,7 @@ async def test_stalled_disk_blocks_neither_other_reads_nor_the_deadline(
         os.close(writer)
 
 
-async def test_older_sender_gets_no_large_frame(cluster: InProcessCluster) -> None:
+async def test_sender_gets_no_large_frame_by_default(cluster: InProcessCluster) -> None:
     async with frame_sender(cluster.urls[0]) as sender:
         sender.send("medium")
         assert (await sender.receive()).status == 0

@@ -17,6 +17,7 @@ from raftfs.client.local import durability, modes, stored_links, symlinks
 from raftfs.client.local import names as local_names
 from raftfs.client.local.files import copy_permissions
 from raftfs.client.local.temporary_files import STAGED, new_partial_path
+from raftfs.client.synchronization.trash import LocalTrash
 from raftfs.client.synchronization.two_way.folder import (
     compute_content_id,
     fingerprint_unless_recent,
@@ -25,7 +26,6 @@ from raftfs.client.synchronization.two_way.folder import (
 )
 from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, SyncedFile, without_executable_mark
-from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.common.disk.file_attributes import is_executable
 from raftfs.limits import CHUNK_BYTES
 

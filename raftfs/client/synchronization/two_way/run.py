@@ -15,6 +15,7 @@ from raftfs.client.progress import ProgressCallback, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.local_sync import is_directory_by_path
 from raftfs.client.synchronization.remote_sync import fetch_cluster_id
+from raftfs.client.synchronization.trash import LocalTrash, validate_trash_days
 from raftfs.client.synchronization.two_way import guards, outcome
 from raftfs.client.synchronization.two_way.context import RunContext
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
@@ -24,10 +25,9 @@ from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import SyncRecord
 from raftfs.client.synchronization.two_way.remote_side import RemoteSide
 from raftfs.client.synchronization.two_way.rollback import SyncRecordValidator
-from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common.disk.user_state import locked_state_file
-from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
+from raftfs.errors import ConfigError, Diverged, NotFound
 
 
 class TwoWayOptions(NamedTuple):
@@ -48,8 +48,7 @@ async def sync_two_way(
     if sys.platform == "win32":
         raise ConfigError("`raftfs sync --both` needs Linux or macOS; on Windows, sync each direction with --update")
     deletion_limit.validate_max_delete(options.max_delete)
-    if not options.trash_days >= 0:
-        raise InvalidRequest(f"trash_days must be 0 or more, not {options.trash_days!r}", outcome="not_applied")
+    validate_trash_days(options.trash_days)
     await to_thread(stored_links.reject_created_links, local)
     real_path = str(await to_thread(local.resolve))
     cluster_id = await fetch_cluster_id(client)

@@ -178,7 +178,7 @@ def test_invalid_sync_arguments_change_nothing(raftfs: Raftfs, photos: Path, hom
         (["--exclude-from=missing"], "missing: No such file"),
         (["--both", "--max-delete=200"], "not a percentage"),
         (["--max-delete=10"], "requires --delete or --both"),
-        (["--resync"], "require --both"),
+        (["--resync"], "requires --both"),
     ):
         done = raftfs("sync", *words, "photos", "raftfs:/wrong")
         assert (done.code != 0, reason in done.err) == (True, True), done.err
