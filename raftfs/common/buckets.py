@@ -1,8 +1,7 @@
 """The configuration of a bucket, which is a top-level directory (docs/design/buckets.md).
 
 The state machine stores it in the record of the bucket's directory, under reserved keys. It thus follows the directory
-through renames and restores, and gateways and replicators of earlier releases find it where they expect it. The
-encoding in this module is part of the data format.
+through renames and restores. The encoding in this module is part of the data format.
 """
 
 from bisect import bisect_left
@@ -10,8 +9,6 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
-
-from raftfs.compatibility.formats import Since
 
 NULL_ID: Final = "null"
 """The version ID of what was written while versioning was not enabled. A key has at most one such version."""
@@ -45,7 +42,7 @@ ObjectOwnership = Literal["BucketOwnerPreferred", "ObjectWriter", "BucketOwnerEn
 
 
 class CorsRule(msgspec.Struct, frozen=True, kw_only=True):
-    """S3's ``CORSRule``. Earlier releases need every field in the stored form."""
+    """S3's ``CORSRule``. The stored form has every field."""
 
     id: str | None = None
     origins: list[str]
@@ -241,11 +238,6 @@ def _encode_setting(value: object) -> str | None:
 def is_history_expendable(metadata: Mapping[str, str]) -> bool:
     """Return True if a bucket's ordinary history may be pruned early. With versioning, S3 clients rely on it."""
     return metadata.get(EXPENDABLE_KEY) == "true" and VERSIONING_KEY not in metadata
-
-
-def reserved_keys(format: int) -> frozenset[str]:
-    """Return the keys that the state machine reserves in a data format."""
-    return RESERVED_KEYS if format >= Since.EXPENDABLE_HISTORY else S3_KEYS
 
 
 def reserved_part(metadata: Mapping[str, str], keys: Collection[str] = RESERVED_KEYS) -> dict[str, str]:

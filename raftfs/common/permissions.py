@@ -58,7 +58,7 @@ BELOW: Final = "below"
 """In a list of actions: the grant does not apply to a file at the prefix itself, like S3's resource ``dir/*``."""
 WILDCARD: Final = "wildcard"
 """In a list of actions: the grant applies to every path that starts with the text of the prefix, like S3's resource
-``logs-*``. Only access policies and the restrictions of dependent keys have such grants, since data format 7."""
+``logs-*``. Only access policies and the restrictions of dependent keys have such grants."""
 _FILE_ACTIONS: Final = frozenset(
     {"get", "get-versions", "get-tags", "get-retention", "put", "delete", "delete-versions", "tag", "abort-uploads",
      "set-retention", "set-legal-hold", "publish", "get-attributes", "list-parts", "delete-tags"}

@@ -42,7 +42,7 @@ class TokenRequest(_Request):
       With ``sha256``, it is a generated secret of 40 letters and digits, from which that token was derived.
     - ``replace``: if a different token has this name, revoke it and its service accounts in the same step.
     - ``rotate``: change only the secret of an existing token, which keeps its service accounts and its expiry.
-      ``grants``, ``requests_per_s`` and ``issuer`` must be its current ones. Requires data format 7.
+      ``grants``, ``requests_per_s`` and ``issuer`` must be its current ones.
     - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
       administrator can allow that.
 
@@ -91,8 +91,8 @@ class TokenEntry(_Response):
     - ``kind``: "session" or "personal_key" if the token comes from single sign-on. ``person`` is then its owner, as
       ``PROVIDER:SUB``, ``display_name`` is the owner's name at the provider, and ``label`` describes a personal key.
     - ``created_by``: the person who created an ordinary token, directly or through other tokens, if any.
-    - ``creator``: who created it, in the form of ``Author.id``; null if unknown, as for tokens from before data
-      format 6. ``imported_by``: who restored, replicated or imported it or an ancestor, if anyone.
+    - ``creator``: who created it, in the form of ``Author.id``; null if unknown.
+    - ``imported_by``: who restored, replicated or imported it or an ancestor, if anyone.
     - ``ancestors``: these two, their creators and so on, including revoked ones. Revoking any of them with its
       descendants revokes this token.
     - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit.

@@ -83,8 +83,7 @@ def all_conditions(
 
 
 def as_fields(conditions: Sequence[BindingCondition]) -> tuple[str, str, list[BindingCondition]]:
-    """Return the fields ``claim``, ``value`` and ``conditions``. One exact condition takes the short form, which
-    earlier releases understand. Otherwise they see an empty claim, which they reject."""
+    """Return the fields ``claim``, ``value`` and ``conditions``. One exact condition takes the short form."""
     if len(conditions) == 1 and conditions[0].value is not None:
         return conditions[0].claim, conditions[0].value, []
     return "", "", list(conditions)

@@ -66,7 +66,7 @@ class Member(_Response):
     - ``missing_chunks``, ``missing_bytes``: the chunks that the member should store but does not have, or has not
       checked yet. Zero guarantees that it has them all.
     - ``unchecked_chunks``, ``unchecked_bytes``: the part of those that was written in the last few seconds, and has
-      normally arrived. Only the remainder is under-replicated. Null for a release before 0.6.0.
+      normally arrived. Only the remainder is under-replicated.
     - ``lost_chunks``: the number of missing chunks for which no member has an intact replica.
     - ``complete_index``: a Raft log index. The member has all the chunks that files referenced when it applied that
       entry. To wait for the chunks that are missing now, note the current ``applied_index`` and wait until
@@ -212,12 +212,12 @@ class NodeReport(_Response):
     - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
       null if it never has.
     - ``permission_problem``: why the node could not read a chunk that it has not read or replaced since.
-    - ``verifies_pages``: whether it verifies each page of its database when it reads it; null before release 0.4.0.
+    - ``verifies_pages``: whether it verifies each page of its database when it reads it.
     - ``listen_problem``: why other machines cannot reach the node at its advertised host name.
     - ``encryption_problem``: why the node cannot confirm the cluster setting ``encrypted_storage``, if that is 1.
     - ``slow_leader_notice``: set for an hour after the node gave up the leadership because its disk was slow.
     - ``missing_capabilities``: each feature that its kernel, file system or sandbox withholds, with the effect and the
-      remedy; null if the node's release does not check that.
+      remedy.
     """
 
     id: str
@@ -277,7 +277,7 @@ class ClusterStatus(_Response):
       yet because snapshots still contain them.
     - ``snapshot_overdue_ms``: how late the next scheduled snapshot is, if more than a minute; normally 0.
     - ``identity``: an identifier that is generated once and distinguishes clusters with the same ``cluster_id``; null
-      before data format 5.
+      until a new cluster has generated it.
     - ``witness``: the witness, or null if the cluster has none.
     - ``readers``: the readers that delay erasure or pruning, up to 20 of each member. Requires ``reader:/``.
     """

@@ -89,10 +89,10 @@ class Entry(_Response):
     - ``contents_revision``, ``modified_ms``: the revision and the time at which the file's content was last written.
       Metadata changes do not affect them.
     - ``file_id``: together with ``inode``, identifies a file. Renames, metadata changes, appends and writes with
-      ``in_place`` keep it; any other write changes it, as does every write before data format 6. A response omits it if
-      it equals ``contents_revision``. Directories have none.
+      ``in_place`` keep it; any other write changes it. A response omits it if it equals
+      ``contents_revision``. Directories have none.
     - ``names_changed_ms``: when an entry was last added to, removed from or renamed in a directory. It is 0 if the
-      directory's metadata has changed since, at a past revision, in an export, and before data format 6.
+      directory's metadata has changed since, at a past revision, and in an export.
     - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
       its history, but not in directory listings or in the response to a write.
     - ``public``: true if this version is marked as readable without a token (S3's ``public-read``). A public access
@@ -112,7 +112,7 @@ class Entry(_Response):
     modified_ms: int
     content_type: str | None = None
     metadata: dict[str, str] = Field(default_factory=dict)
-    inode: int | None = None  # missing in responses of older servers
+    inode: int | None = None
     contents_revision: FileRevision = FileRevision(0)
     file_id: int | None = None
     names_changed_ms: int = 0
@@ -127,7 +127,7 @@ class Entry(_Response):
             return name_hints.reject_or_delegate(Entry, self, name, name_hints.ENTRY)
 
     def model_post_init(self, context: object, /) -> None:
-        if not self.contents_revision:  # missing from older servers, where every change counts as a content change
+        if not self.contents_revision:
             self.contents_revision = self.revision
         if self.file_id is None and self.type == "file":
             self.file_id = self.contents_revision
@@ -218,7 +218,7 @@ class UploadEntry(_Response):
     - ``size``: the total size, or null if it will not be known until the last request.
     - ``metadata``: the metadata of the file that the upload will create.
     - ``expires_ms``: when the upload expires and is deleted.
-    - ``idle_s``: the time since it was started or last received data; null before release 0.4.0.
+    - ``idle_s``: the time since it was started or last received data.
     """
 
     name: str
@@ -227,7 +227,7 @@ class UploadEntry(_Response):
     size: int | None
     metadata: dict[str, str] = Field(default_factory=dict)
     expires_ms: int
-    idle_s: int | None = None
+    idle_s: int
 
 
 class UploadList(_Response):

@@ -121,8 +121,8 @@ class Change(_Response):
 
 class Bookmark(_Response):
     """A position in the cluster's history of changes. A cluster that was recovered or restored from a backup reuses
-    revision numbers, so ``timeline`` identifies the history to which ``revision`` belongs. ``timeline`` is null until
-    the cluster uses data format 5.
+    revision numbers, so ``timeline`` identifies the history to which ``revision`` belongs. It is null in a bookmark
+    that was made from a revision alone.
     """
 
     revision: StoreRevision
@@ -171,7 +171,7 @@ class ForgetRequest(_Request):
     - ``revisions``: the revisions of the versions and deletion records to delete.
     - ``version_ids``: further versions and delete markers to delete, by their IDs. Unknown IDs are ignored.
     - ``if_match``: the revision that the current file must have.
-    - ``if_absent``: if true, nothing must exist at ``path``. Requires data format 6.
+    - ``if_absent``: if true, nothing must exist at ``path``.
     - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
       read-only. Requires ``admin:/``.
     - ``bypass_governance``: permits deleting versions that are retained in governance mode. Requires the admin role for

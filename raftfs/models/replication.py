@@ -23,11 +23,9 @@ class Marker(_Response):
       null until the initial copy is complete.
     - ``goal``: while a change is being applied in several transactions, the source's revision at which it ends.
     - ``source_identity``: the ``identity`` of the source cluster.
-    - ``timeline``: the timeline of ``revision``, or of ``goal`` during the initial copy. This field and
-      ``source_identity`` are null while either cluster uses data format 4.
+    - ``timeline``: the timeline of ``revision``, or of ``goal`` during the initial copy.
     - ``version_cursor``: the revision and the position in the source's ``GET /v1/follow/changes`` up to which versions
-      and their locks are compared. Null unless both clusters use data format 6. A replicator of an earlier release
-      resets it, so that the next one compares everything.
+      and their locks are compared. If it is null, everything is compared.
     - ``turn``: increases by one each time the two clusters swap roles.
     - ``is_returning``: true if this cluster used to be the source and may have changes that the other cluster lacks.
     - ``is_promoted``: true if this cluster has been promoted and is no longer a standby.
@@ -210,11 +208,10 @@ class MarkerChange(_Request):
       increments the version.
     - ``is_hidden``: if true, readers continue to see the previous file tree until a transaction without this flag is
       applied.
-    - ``copied``, ``failures``, ``progress``: stay unchanged if omitted. ``failures`` requires data format 5, and
-      ``progress`` data format 6.
+    - ``copied``, ``failures``, ``progress``: stay unchanged if omitted.
     - ``dates``: each item is the index of an operation, followed by the ``created_ms`` and ``modified_ms`` to set on
       the file or directory that the operation writes.
-    - ``directories``: existing directories that get these times, without a new version. Requires data format 6.
+    - ``directories``: existing directories that get these times, without a new version.
     """
 
     if_match: _UInt62
@@ -277,8 +274,8 @@ class FollowStatus(_Response):
     - ``lags``: the lag reports in which this cluster is the source or the target.
     - ``identity``: as in ``ClusterStatus``.
     - ``failures``: the paths that were skipped up to the marker's revision, limited to those that the caller is
-      permitted to read; null in data format 4.
-    - ``progress``, ``withheld``: null before data format 6, and unless the caller is an administrator.
+      permitted to read.
+    - ``progress``, ``withheld``: null unless the caller is an administrator.
     """
 
     cluster_id: str

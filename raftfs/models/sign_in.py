@@ -7,7 +7,7 @@ from pydantic import Field, model_validator
 from raftfs import limits
 from raftfs.models.access import Grant, TokenEntry
 from raftfs.models.base import _Page, _Request, _Response, _Seconds
-from raftfs.models.binding_conditions import BindingCondition, all_conditions
+from raftfs.models.binding_conditions import BindingCondition
 
 _Text = Annotated[str, Field(min_length=1, max_length=limits.JWT_BYTES_MAX)]
 _Sha256 = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
@@ -158,7 +158,7 @@ class BindingRequest(_Request):
     meet all of its conditions.
 
     - ``claim``, ``value``: the short form of a condition with a value.
-    - ``conditions``: other conditions, in addition to the short form or instead of it. Requires data format 6.
+    - ``conditions``: other conditions, in addition to the short form or instead of it.
     - ``trust_claims``: allow names and addresses that people can edit at some providers, such as ``upn``. The claims
       ``email``, ``name`` and ``preferred_username`` can never be used.
     """
@@ -184,18 +184,12 @@ class Binding(_Response):
     provider: str
     claim: str
     value: str
-    conditions: list[BindingCondition] = Field(default_factory=list)
+    conditions: list[BindingCondition]
     grants: list[Grant]
     warnings: list[str] = Field(default_factory=list)
     creator: str | None = None
     imported_by: str | None = None
     ancestors: list[str] = Field(default_factory=list)
-
-    @model_validator(mode="after")
-    def _add_short_form(self) -> Self:
-        if not self.conditions:  # an older server
-            self.conditions = all_conditions(self.claim, self.value, None)
-        return self
 
 
 class BindingList(_Response):

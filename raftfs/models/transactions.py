@@ -43,7 +43,7 @@ class Precondition(_Request):
 class ObjectConditionRequest(_Request):
     """S3's conditional headers, as applied to a file. Its S3 ETag, without quotes, must be among ``etags`` and not
     among ``other_etags``; ``*`` stands for any. Its modification time, in whole seconds since 1970, must be from
-    ``modified_from_s`` to ``modified_until_s``. Requires data format 8.
+    ``modified_from_s`` to ``modified_until_s``.
     """
 
     etags: list[str] | None = None
@@ -98,7 +98,7 @@ class _FileContent(_Request):
 class WriteOperation(_FileContent, _Importable):
     """Create or replace a file. ``if_match`` is the revision that the existing file must have. ``as_key`` creates
     missing parent directories, but never the bucket. ``if_etag`` is S3's ``If-Match``: the file must exist, and have
-    one of these S3 ETags. Both require data format 8."""
+    one of these S3 ETags."""
 
     op: Literal["write"] = "write"
     path: str
@@ -227,8 +227,8 @@ class MkdirOperation(_Request):
 
 class RemoveOperation(_Importable):
     """Delete a file or directory. If ``type`` is given, the entry must have that type. With ``recursive``, a directory
-    is deleted with everything in it. With ``unchanged_since``, which requires data format 8, a directory counts as not
-    empty if it has gained or lost an entry after that revision of the store.
+    is deleted with everything in it. With ``unchanged_since``, a directory counts as not empty
+    if it has gained or lost an entry after that revision of the store.
     """
 
     op: Literal["remove"] = "remove"
@@ -273,9 +273,7 @@ class PublicOperation(PublicRequest):
 
 
 class BucketOperation(BucketPatch):
-    """Change settings of the bucket at ``path``, like ``PATCH /v1/buckets/{name}``. Before data format 6, this must
-    directly follow the operation that creates the bucket.
-    """
+    """Change settings of the bucket at ``path``, like ``PATCH /v1/buckets/{name}``."""
 
     op: Literal["bucket"] = "bucket"
     path: str

@@ -10,13 +10,12 @@ import typer
 from raftfs.client import connections, environment, stored_sessions
 from raftfs.client.stored_sessions import StoredSession
 from raftfs.errors import (
-    AuthorizationPending,
     ConfigError,
     ProviderUnavailable,
     RaftfsError,
     SignInFailed,
     Unauthorized,
-    UpgradeUnfinished,
+    Unavailable,
 )
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection
@@ -31,8 +30,8 @@ lazy from raftfs_cli.commands.admin import browser_sign_in
 
 Flow = Literal["auto", "device", "redirect"]
 _REDIRECT_PORT_DEFAULT: Final = 7430
-_DEVICE_FLOW_ERRORS: Final = (SignInFailed, ProviderUnavailable, AuthorizationPending)
-"""A provider may offer the flow, but not to this client or not now. Older nodes report its rate limit as pending."""
+_DEVICE_FLOW_ERRORS: Final = (SignInFailed, ProviderUnavailable)
+"""A provider may offer the flow, but not to this client or not now."""
 
 
 @connection.with_client_options
@@ -72,13 +71,13 @@ def login(
 
     async def work(client: AsyncClient) -> Credential:
         cluster = await _fetch_cluster_identity(client)
+        if cluster is None:
+            raise Unavailable("the cluster does not serve requests yet: see `raftfs cluster status`")
         if jwt is not None:
             session = await client.auth.login_with_jwt(read_jwt(jwt), provider=provider)
         else:
             chosen = await client.auth.provider(await _choose_provider(client, provider))
             session = await _run_flow(client, chosen, flow, port, may_open_browser=not no_browser)
-        if cluster is None:
-            raise UpgradeUnfinished("the cluster has just been upgraded: run `raftfs login` again")
         options = client.options
         earlier = [
             one for one in stored_sessions.load_all() if (one.cluster, one.connection) == (cluster, options.connection)

@@ -7,7 +7,6 @@ import typer
 
 from raftfs.common import amounts
 from raftfs.common.wording import plural
-from raftfs.errors import UpgradeUnfinished
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
@@ -56,7 +55,7 @@ def abort(
 
     async def work(client: AsyncClient) -> tuple[list[UnfinishedUpload], int]:
         found = await client.admin.uploads.list(path)
-        chosen = _select_idle(found, idle_s)
+        chosen = [upload for upload in found if upload.idle_s >= idle_s]
         if not dry_run:
             await client.admin.uploads.abort(chosen)
         return chosen, len(found) - len(chosen)
@@ -69,16 +68,6 @@ def abort(
     output.result({"aborted": list(map(_as_json, chosen)), "kept": kept, "dry_run": dry_run}, *_table(chosen), summary)
 
 
-def _select_idle(uploads: list[UnfinishedUpload], idle_s: float) -> list[UnfinishedUpload]:
-    if idle_s and any(upload.idle_s is None for upload in uploads):
-        raise UpgradeUnfinished(
-            "nothing was aborted, because a node before release 0.4.0 does not report how long uploads have been idle: "
-            "upgrade all nodes, or pass --idle 0, which also aborts running uploads",
-            outcome="not_applied",
-        )
-    return [upload for upload in uploads if (upload.idle_s or 0) >= idle_s]
-
-
 def _as_json(upload: UnfinishedUpload) -> dict[str, Any]:
     """The names are omitted, because they let a client write to the upload."""
     return {name: getattr(upload, name) for name in ("path", "bytes", "idle_s", "expires_ms", "is_multipart")}
@@ -88,7 +77,7 @@ def _table(uploads: list[UnfinishedUpload]) -> list[str]:
     rows = [
         (
             output.human_bytes(upload.bytes),
-            "-" if upload.idle_s is None else timedelta(seconds=upload.idle_s),
+            timedelta(seconds=upload.idle_s),
             output.local_time(upload.expires_ms),
             "multipart" if upload.is_multipart else "single",
             upload.path,

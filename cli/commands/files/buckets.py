@@ -364,7 +364,7 @@ async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) ->
         await client.buckets.set_policy(name, None)
         yield "policy"
     if changes.public is False and present.public:
-        with suppress(NotFound):  # up to release 0.6.0, ``public`` includes a share of /
+        with suppress(NotFound):  # another client may have deleted it
             await client.shares.delete(public_share_name(path))
         yield "ACL"
     if changes.tags:

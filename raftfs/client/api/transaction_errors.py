@@ -30,14 +30,14 @@ class _Items(Protocol):
 
 
 class AlreadyExistsInTransaction(AlreadyExists, PreconditionFailed):
-    """A failed ``if_absent``. Releases up to 0.6.0 raised a plain PreconditionFailed, whose handlers still match."""
+    """A failed ``if_absent``. A handler of PreconditionFailed matches too."""
 
     code = PreconditionFailed.code
     status = PreconditionFailed.status
 
 
 class NoMatchInTransaction(NotFound, PreconditionFailed):
-    """An ``if_match`` for a missing path. Releases up to 0.6.0 raised a plain NotFound, whose handlers still match."""
+    """An ``if_match`` for a missing path. A handler of NotFound matches too."""
 
 
 @contextmanager

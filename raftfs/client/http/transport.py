@@ -360,7 +360,7 @@ class Transport:
         write = _framed_write(request, connection) if direct else None
         sent = dict(headers) if write is None else without_framed_headers(headers)
         # Without the key, the node finds most headers in its cache. A frontend would replace the key of a frame.
-        key = sent.pop("Idempotency-Key", "") if direct and connection is not None and connection.supports_raw else ""
+        key = sent.pop("Idempotency-Key", "") if direct and connection is not None else ""
         now_s = asyncio.get_running_loop().time()
         if not request.is_transfer or request.timeout_s is not None:
             sent["Raftfs-Timeout"] = self._timeout_header_value(request, deadline, now_s)
@@ -473,7 +473,7 @@ class Transport:
         """Like ``start_read``, for a PUT of ``data`` or, if that is None, a DELETE."""
         credentials = self.credentials.current()
         connection = self._leader_connection(credentials)
-        if connection is None or not connection.supports_writes:
+        if connection is None:
             return None
         _, encoded = self._default_headers(credentials, connection.node, mutation=True)
         pending = PendingWrite(connection, write, data, encoded, on_response)
@@ -481,15 +481,14 @@ class Transport:
 
     def can_start_write(self, size: int) -> bool:
         connection = self._leader_connection(self.credentials.current())
-        return connection is not None and connection.supports_writes and connection.can_send_body(size)
+        return connection is not None and connection.can_send_body(size)
 
     def _leader_connection(self, credentials: Credentials) -> MultiplexedConnection | None:
         leader = self._router.cached_leader_url
         # Such a frame lacks the parameter that limits a request to public paths.
         if leader is None or credentials.is_public or not credentials.may_send_to(leader):
             return None
-        connection = self.channel.multiplexed_connection(leader)
-        return connection if connection is not None and connection.supports_raw else None
+        return self.channel.multiplexed_connection(leader)
 
     def _default_headers(
         self, credentials: Credentials, url: str, *, mutation: bool
@@ -675,9 +674,9 @@ def _delay_before_retry_s(request: Request, retries: RetryState, last: AttemptFa
 
 
 def _framed_write(request: Request, connection: MultiplexedConnection | None) -> FramedWrite | None:
-    """Return the request's structured form, if the node understands it and it has all of the request's parameters."""
+    """Return the request's structured form, if it is multiplexed and that form has all of the request's parameters."""
     write = request.write
-    if write is None or connection is None or not connection.supports_writes:
+    if write is None or connection is None:
         return None
     return write if write.query() == request.query else None
 

@@ -1,7 +1,7 @@
 """The client side of multiplexed connections (``raftfs.common.protocol.multiplexing_protocol``), one per node.
 
 A connection is opened in the background once a node has responded over HTTP. Requests use HTTP until it is established,
-and also if they are large or the node is too old to support multiplexing.
+and also if they are large.
 """
 
 import asyncio
@@ -25,12 +25,12 @@ from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.sessions import NodeResponse, TlsSetting
 from raftfs.common.protocol.multiplexing_protocol import (
     CANCEL_METHOD,
-    PROTOCOLS,
+    PROTOCOL,
+    UPGRADE_RESPONSE,
     UPGRADE_TARGET,
     FramedRequest,
     FramedResponse,
     encode_headers,
-    encode_upgrade_response,
 )
 from raftfs.common.protocol.write_frames import WRITE_TARGET, FramedWrite
 from raftfs.common.redaction import reveal
@@ -158,17 +158,15 @@ class MultiplexedPool:
     async def _establish_connection(self, node: str, tls: TlsSetting) -> None:
         self._not_before_s[node] = asyncio.get_running_loop().time() + FRAMED_PAUSE_S
         try:
-            transport, protocol = await RESOLVER.connect(
-                URL(node).host or "", partial(_negotiate_protocol, node, tls, self._on_socket), _CONNECT_S_MAX
+            transport = await RESOLVER.connect(
+                URL(node).host or "", partial(_open_connection, node, tls, self._on_socket), _CONNECT_S_MAX
             )
             end_when_unacked(transport.get_extra_info("socket"), self._unacked_s)
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
             log.debug("%s does not accept a multiplexed connection: %s", node, error)
             return
         old = self._connections.get(node)
-        self._connections[node] = multiplexed = MultiplexedConnection(
-            node, tls, self._on_connection_lost, version=len(PROTOCOLS) - PROTOCOLS.index(protocol)
-        )
+        self._connections[node] = multiplexed = MultiplexedConnection(node, tls, self._on_connection_lost)
         transport.set_protocol(multiplexed.connection)
         multiplexed.connection.connection_made(transport)
         if old is not None:
@@ -180,16 +178,12 @@ class MultiplexedPool:
             self._not_before_s.pop(multiplexed.node, None)
 
 
-async def _negotiate_protocol(
+async def _open_connection(
     node: str, tls: TlsSetting, on_socket: Callable[[socket.socket], None] | None, ip: str
-) -> tuple[asyncio.Transport, str]:
-    """Return an upgraded connection and the newest protocol version that the node supports. Raises OSError or
-    IncompleteReadError, also if the node does not support multiplexing."""
-    for protocol in PROTOCOLS:
-        sock = await _connect_socket(ip, URL(node).port or 0, on_socket)
-        if (transport := await _upgrade(sock, node, tls, protocol)) is not None:
-            return transport, protocol
-    raise ConnectionError("unexpected response to the protocol upgrade")
+) -> asyncio.Transport:
+    """Return an upgraded connection. Raises OSError or IncompleteReadError, also if a proxy declines the upgrade."""
+    sock = await _connect_socket(ip, URL(node).port or 0, on_socket)
+    return await _upgrade(sock, node, tls)
 
 
 async def _connect_socket(ip: str, port: int, on_socket: Callable[[socket.socket], None] | None) -> socket.socket:
@@ -207,8 +201,8 @@ async def _connect_socket(ip: str, port: int, on_socket: Callable[[socket.socket
     return sock
 
 
-async def _upgrade(sock: socket.socket, node: str, tls: TlsSetting, protocol: str) -> asyncio.Transport | None:
-    """Take over a connected socket, and upgrade it to ``protocol``. Return None if the node declines."""
+async def _upgrade(sock: socket.socket, node: str, tls: TlsSetting) -> asyncio.Transport:
+    """Take over a connected socket, and upgrade it."""
     url, reader = URL(node), asyncio.StreamReader()
     used_tls = tls if url.scheme == "https" else None
     transport, _ = await asyncio.get_running_loop().create_connection(
@@ -220,11 +214,10 @@ async def _upgrade(sock: socket.socket, node: str, tls: TlsSetting, protocol: st
     try:
         host = f"Host: {url.host_port_subcomponent}\r\n"
         transport.write(
-            f"GET {UPGRADE_TARGET} HTTP/1.1\r\n{host}Connection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
+            f"GET {UPGRADE_TARGET} HTTP/1.1\r\n{host}Connection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n".encode()
         )
-        if await reader.readuntil(b"\r\n\r\n") != encode_upgrade_response(protocol):
-            transport.abort()
-            return None
+        if await reader.readuntil(b"\r\n\r\n") != UPGRADE_RESPONSE:
+            raise ConnectionError("unexpected response to the protocol upgrade")
     except BaseException:
         transport.abort()
         raise
@@ -232,15 +225,12 @@ async def _upgrade(sock: socket.socket, node: str, tls: TlsSetting, protocol: st
 
 
 class MultiplexedConnection:
-    """An established multiplexed connection to a node. ``supports_raw``: the node can send raw HTTP responses.
-    ``supports_writes``: it understands a ``FramedWrite``."""
+    """An established multiplexed connection to a node."""
 
-    def __init__(
-        self, node: str, tls: TlsSetting, on_lost: Callable[[MultiplexedConnection], None], *, version: int
-    ) -> None:
-        self.node, self.tls, self._on_lost, self.supports_raw = node, tls, on_lost, version >= 2
-        self._supports_long_bodies = version >= 3
-        self.supports_writes = version >= 4
+    def __init__(self, node: str, tls: TlsSetting, on_lost: Callable[[MultiplexedConnection], None]) -> None:
+        self.node = node
+        self.tls = tls
+        self._on_lost = on_lost
         self._clock = asyncio.get_running_loop().time
         self._last_response_s = 0.0
         self._is_retired = False  # replaced by a newer connection
@@ -308,10 +298,18 @@ class MultiplexedConnection:
         window = max(FRAMED_WINDOW_BYTES_MIN, self._received.total(self._clock()))
         body_bytes_max = window // (len(self._callbacks) + 1)
         if write is not None:
-            assert self.supports_writes, "an older node would ignore it"
             target = WRITE_TARGET
         framed = FramedRequest(
-            number, method, target, headers, body, self.supports_raw, key, body_bytes_max, accepts_entry, write
+            number,
+            method,
+            target,
+            headers,
+            body,
+            accepts_raw=True,
+            key=key,
+            body_bytes_max=body_bytes_max,
+            accepts_entry=accepts_entry,
+            write=write,
         )
         try:
             request = _encode(framed)
@@ -331,7 +329,7 @@ class MultiplexedConnection:
         """Return True unless the long bodies in flight would total more than the link has recently delivered."""
         if size <= limits.FRAMED_REQUEST_BYTES_MAX:
             return True
-        if not self._supports_long_bodies or size > limits.FRAMED_BODY_BYTES_MAX:
+        if size > limits.FRAMED_BODY_BYTES_MAX:
             return False
         window = max(FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))
         return size + sum(self._long_bodies.values()) <= window

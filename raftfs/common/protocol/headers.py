@@ -12,7 +12,7 @@ ENTRY_HEADERS: Final = {
     "inode": "Raftfs-Inode",
     "contents_revision": "Raftfs-Contents-Revision",
 }
-"""Headers for the entry fields that standard HTTP lacks. All values are integers; older servers omit the last two."""
+"""Headers for the entry fields that standard HTTP lacks. All values are integers."""
 
 FILE_ID: Final = "Raftfs-File-Id"  # absent if equal to the revision of the contents
 NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
@@ -27,7 +27,7 @@ ANONYMOUS_SCHEME: Final = "Raftfs-Anonymous"
 PROBE: Final = "Raftfs-Probe"  # from an S3 gateway; see ``Credentials.is_probe``
 
 IN_PLACE: Final = "Raftfs-In-Place"
-"""Declares that a write modifies a file instead of replacing it. It is a header so that older nodes ignore it."""
+"""Declares that a write modifies a file instead of replacing it."""
 
 LOOKUP: Final = "Raftfs-Lookup"
 PARENT_INODE: Final = "Raftfs-Parent-Inode"
@@ -62,7 +62,7 @@ it unless they still are. Not part of the public API."""
 VERSION_SPAN: Final = "Raftfs-Version-Span"
 """In the response to a read by version ID: the fields that a ``Version`` adds to an ``Entry``, as JSON."""
 
-WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
+WANTS_AUTHORS: Final = "Raftfs-Authors"
 AUTHOR: Final = "Raftfs-Author"
 
 EXACT_COPY: Final = "Raftfs-Exact-Copy"

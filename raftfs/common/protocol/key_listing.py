@@ -1,6 +1,6 @@
 """The compact form of a directory listing, which nodes send to the S3 gateway. It is not part of the public API.
 
-The gateway requests it with an Accept header. Nodes of older releases ignore that header, and respond with JSON.
+The gateway requests it with an Accept header.
 """
 
 from typing import Final, Literal
@@ -21,8 +21,8 @@ class KeyListingEntry(msgspec.Struct, array_like=True, gc=False):
     revision: FileRevision
     modified_ms: int
     metadata: dict[str, str] = {}
-    contents_revision: FileRevision = FileRevision(0)  # missing in responses of older servers
-    content_type: str | None = None  # likewise
+    contents_revision: FileRevision = FileRevision(0)
+    content_type: str | None = None
 
 
 class KeyListingPage(msgspec.Struct):
@@ -31,23 +31,10 @@ class KeyListingPage(msgspec.Struct):
     revision: StoreRevision
 
 
-class _JsonEntry(KeyListingEntry, array_like=False):
-    pass
-
-
-class _JsonPage(msgspec.Struct):
-    entries: list[_JsonEntry]
-    next: str | None
-    revision: StoreRevision
-
-
 def encode_page(page: KeyListingPage) -> bytes:
     return msgspec.msgpack.encode(page)
 
 
-def decode_page(body: bytes, content_type: str | None) -> KeyListingPage:
-    """Decode a compact page, or an ``EntryList`` in JSON. Raises one of ``UNDECODABLE``."""
-    if content_type == MEDIA_TYPE:
-        return msgspec.msgpack.decode(body, type=KeyListingPage)
-    page = msgspec.json.decode(body, type=_JsonPage)
-    return KeyListingPage(list(page.entries), page.next, page.revision)
+def decode_page(body: bytes) -> KeyListingPage:
+    """Raises one of ``UNDECODABLE``."""
+    return msgspec.msgpack.decode(body, type=KeyListingPage)

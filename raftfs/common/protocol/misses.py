@@ -29,7 +29,7 @@ class Miss(NamedTuple):
 
 
 def parse_miss(headers: Mapping[str, str]) -> Miss | None:
-    """Return None if a response describes no miss: nodes up to release 0.4.0 do not, nor any node for a visitor."""
+    """Return None if a response describes no miss: a visitor gets no such description."""
     kind = headers.get(_MISS)
     marker_ms = headers.get(_MARKER_MS, "0")
     if kind is None or not marker_ms.isdecimal():

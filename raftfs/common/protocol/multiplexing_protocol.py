@@ -1,15 +1,12 @@
 """The messages of multiplexed connections, which clients use without importing the HTTP server.
 
-The sender opens a connection with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. Both sides then exchange
+The sender opens a connection with ``GET /v1/frames`` and ``Upgrade: raftfs-frames-4``. Both sides then exchange
 MessagePack frames in any order. Semantics, permissions and errors are the same as over HTTP. If a response does not fit
 into a frame, the request must be retried over HTTP.
 
-``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``. Version
-3 added *long* request bodies, of up to FRAMED_BODY_BYTES_MAX; a server that is short of memory asks for HTTP instead.
-Version 4 added ``write_frames``.
+A *long* request body has up to FRAMED_BODY_BYTES_MAX; a server that is short of memory asks for HTTP instead.
 
-A ``CANCEL_METHOD`` request cancels the read with the same number. Older nodes reject that method, and the sender
-ignores their response. Losing the connection cancels all of its reads.
+A ``CANCEL_METHOD`` request cancels the read with the same number. Losing the connection cancels all of its reads.
 """
 
 from typing import Annotated, ClassVar, Final
@@ -21,23 +18,21 @@ from raftfs.common.redaction import Redacted, reveal
 from raftfs.limits import FRAMED_BODY_BYTES_MIN, IDEMPOTENCY_KEY_BYTES_MAX
 
 UPGRADE_TARGET: Final = "/v1/frames"
-PROTOCOLS: Final = ("raftfs-frames-4", "raftfs-frames-3", "raftfs-frames-2", "raftfs-frames")
+PROTOCOL: Final = "raftfs-frames-4"
+UPGRADE_RESPONSE: Final = (
+    f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n".encode()
+)
 CANCEL_METHOD: Final = "CANCEL"
 
 _encode: Final = msgspec.msgpack.Encoder(enc_hook=reveal).encode
 
 
-def encode_upgrade_response(protocol: str) -> bytes:
-    return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
-
-
 class FramedRequest(Redacted, msgspec.Struct, array_like=True, frozen=True):
     """One request on a multiplexed connection. Its response has the same ``number``. ``headers`` is the result of
     ``encode_headers``. With ``accepts_raw``, the response may be serialized HTTP. ``key`` is the idempotency key of a
-    write whose headers have none; only nodes with protocol version 2 understand it. ``body_bytes_max`` is the most file
-    content that the response may carry; with ``accepts_entry``, a ``FramedEntry`` may replace its headers.
-    Older nodes ignore both. ``write`` completes a PUT or DELETE, whose response is then never raw; it needs protocol
-    version 4."""
+    write whose headers have none. ``body_bytes_max`` is the most file content that the response may carry; with
+    ``accepts_entry``, a ``FramedEntry`` may replace its headers. ``write`` completes a PUT or DELETE, whose response is
+    then never raw."""
 
     number: int
     method: str

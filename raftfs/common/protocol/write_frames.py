@@ -25,7 +25,7 @@ class FramedWrite(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_f
     path: str
     content_type: str = DEFAULT_CONTENT_TYPE
     metadata: dict[str, str] = {}
-    parents: bool | Literal["as_key"] = False  # one field, because nodes up to release 0.4.1 reject a longer frame
+    parents: bool | Literal["as_key"] = False
     acl: Acl = ""
 
     @property

@@ -95,9 +95,8 @@ class Upstream:
             await self._session.close()
 
     def fast_path_connection(self, node: str) -> MultiplexedConnection | None:
-        """Return the node's multiplexed connection if it supports whole responses, else None."""
-        connection = self._pool.get(node, self._tls_context(node))
-        return connection if connection is not None and connection.supports_raw else None
+        """Return the node's multiplexed connection, if it is established."""
+        return self._pool.get(node, self._tls_context(node))
 
     async def send_prefer_multiplexed(
         self,

@@ -7,12 +7,12 @@ import msgspec
 
 from raftfs.common.net.frames import Connection
 from raftfs.common.protocol.multiplexing_protocol import (
-    PROTOCOLS,
+    PROTOCOL,
+    UPGRADE_RESPONSE,
     UPGRADE_TARGET,
     FramedRequest,
     FramedResponse,
     encode_headers,
-    encode_upgrade_response,
 )
 from raftfs.limits import HEADER_LINE_BYTES_MAX, PLAIN_WAIT_S_MAX
 from tests.common.http.echo_server import url
@@ -29,11 +29,11 @@ async def test_long_header_is_rejected_even_if_it_arrives_at_once(url: str) -> N
 
 async def test_connection_stays_multiplexed_after_an_upgrade_in_two_packets(url: str) -> None:
     reader, writer = await asyncio.open_connection(urlsplit(url).hostname, urlsplit(url).port)
-    upgrade = request("GET", UPGRADE_TARGET, Connection="Upgrade", Upgrade=PROTOCOLS[0])
+    upgrade = request("GET", UPGRADE_TARGET, Connection="Upgrade", Upgrade=PROTOCOL)
     writer.write(upgrade[:20])
     await asyncio.sleep(0.001)
     writer.write(upgrade[20:])
-    assert await reader.readuntil(b"\r\n\r\n") == encode_upgrade_response(PROTOCOLS[0])
+    assert await reader.readuntil(b"\r\n\r\n") == UPGRADE_RESPONSE
     await asyncio.sleep(2 * PLAIN_WAIT_S_MAX)
 
     frames = asyncio.Queue[bytes]()

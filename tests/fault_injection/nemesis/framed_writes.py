@@ -40,8 +40,7 @@ class FrameSender:
         if connection is None:
             self._pool.connect_in_background(url, self._tls)
             self.try_another_node()
-            return None
-        return connection if connection.supports_writes else None
+        return connection
 
     def try_another_node(self) -> None:
         self.node = self._rng.choice(self._nodes)

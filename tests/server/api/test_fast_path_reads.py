@@ -24,7 +24,7 @@ from raftfs.common.limit_waits import waits_at
 from raftfs.common.net.frames import LENGTH
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.protocol.multiplexing_protocol import (
-    PROTOCOLS,
+    PROTOCOL,
     UPGRADE_TARGET,
     FramedRequest,
     FramedResponse,
@@ -67,7 +67,7 @@ class FrameSender:
         self._numbers = itertools.count(1)
 
     def send(self, name: str, *newer_fields: int, method: str = "GET", **headers: str) -> None:
-        """Without ``newer_fields`` (``body_bytes_max``, ``accepts_entry``), send what older releases do."""
+        """Without ``newer_fields`` (``body_bytes_max``, ``accepts_entry``), the defaults apply."""
         encoded = encode_headers(list(headers.items()))
         framed = FramedRequest(next(self._numbers), method, f"/v1/files/{name}", encoded, b"", True)
         frame = msgspec.msgpack.encode([*msgspec.structs.astuple(framed)[:7], *newer_fields])
@@ -86,7 +86,7 @@ class FrameSender:
 async def frame_sender(url: str) -> AsyncIterator[FrameSender]:
     reader, writer = await asyncio.open_connection(*url.removeprefix("http://").split(":"))
     try:
-        writer.write(request("GET", UPGRADE_TARGET, Connection="Upgrade", Upgrade=PROTOCOLS[0]))
+        writer.write(request("GET", UPGRADE_TARGET, Connection="Upgrade", Upgrade=PROTOCOL))
         await reader.readuntil(b"\r\n\r\n")
         yield FrameSender(reader, writer)
     finally:

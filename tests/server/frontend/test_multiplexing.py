@@ -1,7 +1,6 @@
 """Small requests share one multiplexed connection to a node that supports frames."""
 
 import asyncio
-import re
 from collections.abc import AsyncIterator
 from functools import partial
 
@@ -15,7 +14,7 @@ from raftfs.common.http.body import RequestBody
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.multiplexing import FRAMED_WINDOW_BYTES_MIN
 from raftfs.common.outgoing.sessions import read_body
-from raftfs.common.protocol.multiplexing_protocol import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
+from raftfs.common.protocol.multiplexing_protocol import PROTOCOL, UPGRADE_RESPONSE, UPGRADE_TARGET
 from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.server.frontend.conftest import OpenFrontend
 from tests.support.three_services import until
@@ -181,15 +180,14 @@ async def test_lost_connection_fails_pending_requests_and_is_reestablished(upstr
         assert await fetch(upstream, server.url, "a") == b"GET "
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS)
-async def test_invalid_frame_closes_the_connection(protocol: str) -> None:
-    switch = f"GET {UPGRADE_TARGET} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
+async def test_invalid_frame_closes_the_connection() -> None:
+    switch = f"GET {UPGRADE_TARGET} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n".encode()
     async with HttpServer(EchoNode(), "127.0.0.1:0", grace_s=0.1) as server:
         parts = server.url.partition("//")[2].split(":")
         for wrong in (b"\xff\xff\xff\xff", b"\0\0\0\1\xc1"):  # too long; not MessagePack
             reader, writer = await asyncio.open_connection(*parts)
             writer.write(switch)
-            assert await reader.readexactly(len(encode_upgrade_response(protocol))) == encode_upgrade_response(protocol)
+            assert await reader.readexactly(len(UPGRADE_RESPONSE)) == UPGRADE_RESPONSE
             writer.write(wrong)
             assert await reader.read() == b""
             writer.close()
@@ -211,28 +209,6 @@ async def test_server_stops_reading_from_a_sender_with_too_many_requests_in_flig
         assert node.metrics.in_flight == limits.FRAMED_REQUESTS_MAX
         node.may_respond.set()
         assert {response.status for response in await asyncio.gather(*requests)} == {200}
-
-
-async def test_older_node_gets_the_frame_protocol_that_it_supports(upstream: Upstream) -> None:
-    async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while data := await reader.read(65536):
-            writer.write(re.sub(rb"raftfs-frames-\d", b"not-yet-known", data))
-        writer.close()
-
-    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        node_reader, node_writer = await asyncio.open_connection(*server.url.partition("//")[2].split(":"))
-        await asyncio.gather(pipe(reader, node_writer), pipe(node_reader, writer))
-
-    async with HttpServer(EchoNode(), "127.0.0.1:0", grace_s=0.1) as server:
-        await wait_until_multiplexed(upstream, server.url)
-        assert upstream.fast_path_connection(server.url) is not None
-        older = await asyncio.start_server(relay, "127.0.0.1", 0)
-        url = f"http://127.0.0.1:{older.sockets[0].getsockname()[1]}"
-        await wait_until_multiplexed(upstream, url)
-        assert upstream.fast_path_connection(url) is None, "it knows no whole answers"
-        assert await fetch(upstream, url, "a", b"x") == b"PUT x"
-        assert not await is_framed(upstream, url)
-        older.close()
 
 
 class ListingNode:

@@ -21,8 +21,8 @@ class UnfinishedUpload(NamedTuple):
     path: str
     bytes: int
     """The number of bytes received so far."""
-    idle_s: int | None
-    """The time since it last received data. None if the node is older than release 0.4.0."""
+    idle_s: int
+    """The time since it last received data."""
     expires_ms: int
     is_multipart: bool
     names: tuple[str, ...]
@@ -59,11 +59,10 @@ class Uploads[C](Namespace[C]):
 
 
 def _combine(name: str, entries: Sequence[UploadEntry]) -> UnfinishedUpload:
-    idle_times_s = [entry.idle_s for entry in entries if entry.idle_s is not None]
     return UnfinishedUpload(
         path=entries[0].path,
         bytes=sum(entry.offset for entry in entries),
-        idle_s=min(idle_times_s) if len(idle_times_s) == len(entries) else None,
+        idle_s=min(entry.idle_s for entry in entries),
         expires_ms=min(entry.expires_ms for entry in entries),
         is_multipart=name.startswith(multipart_name("")),
         names=tuple(sorted((entry.name for entry in entries), key=lambda each: each != name)),

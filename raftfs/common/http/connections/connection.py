@@ -359,9 +359,9 @@ class HttpConnection(asyncio.Protocol):
                 self._schedule_aiohttp_fallback()
         elif (
             head.target == multiplexing_protocol.UPGRADE_TARGET
-            and head.headers.get("Upgrade") in multiplexing_protocol.PROTOCOLS
+            and head.headers.get("Upgrade") == multiplexing_protocol.PROTOCOL
         ):
-            self._upgrade_to_multiplexed(head.headers["Upgrade"])
+            self._upgrade_to_multiplexed()
         elif self._head is not None or self._try_admit(head):
             self._start_admitted_request(head)
 
@@ -568,12 +568,12 @@ class HttpConnection(asyncio.Protocol):
             handler.eof_received()
         return handler
 
-    def _upgrade_to_multiplexed(self, protocol: str) -> None:
+    def _upgrade_to_multiplexed(self) -> None:
         assert self._transport is not None
         self._clear_partial_request()
         self.peer = self.peer._replace(supports_zero_copy=False)  # a frame holds a whole response
         self._buffer = b""  # the remote server sends no frame before it receives this response
-        self._transport.write(multiplexing_protocol.encode_upgrade_response(protocol))
+        self._transport.write(multiplexing_protocol.UPGRADE_RESPONSE)
         self._multiplexed = MultiplexedHandler(self.server, self)
         self._transport.set_protocol(self._multiplexed.connection)
         self._multiplexed.connection.connection_made(self._transport)

@@ -4,10 +4,16 @@ import sqlite3
 
 import msgspec
 
-from raftfs.common.buckets import S3_KEYS, reserved_keys, reserved_part, without_reserved_keys
+from raftfs.common.buckets import RESERVED_KEYS, S3_KEYS, reserved_part, without_reserved_keys
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
+
+
+def reserved_keys(format: int) -> frozenset[str]:
+    """Return the keys of a bucket's metadata that are reserved in a data format."""
+    return RESERVED_KEYS if format >= Since.EXPENDABLE_HISTORY else S3_KEYS
 
 
 def moved_over_bucket(directory: VersionRow, replaced: VersionRow | None, format: int) -> VersionRow:

@@ -10,6 +10,7 @@ from raftfs.common.buckets import BucketConfiguration, MalformedSetting, Version
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, ConfigureBucket, Result, SetMetadata
 from raftfs.server.state.context import CommandContext
+from raftfs.server.state.files.bucket_replacement import reserved_keys
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.rejections import Rejected, check_path
@@ -33,7 +34,7 @@ class BucketGuard:
         if not buckets.is_bucket_path(command.path):
             raise Rejected(Code.INVALID, f"{command.path} is not a bucket: buckets are the top-level directories")
         for name in command.names:
-            if buckets.SETTING_KEYS.get(name) not in buckets.reserved_keys(self._meta.format):
+            if buckets.SETTING_KEYS.get(name) not in reserved_keys(self._meta.format):
                 raise Rejected(Code.INVALID, f"a bucket has no setting {name!r}")
         found = require_existing(command.path, namespace.find(self._db, command.path))
         if not found.is_directory:
@@ -64,7 +65,7 @@ class BucketGuard:
         restore buckets, but it never changes or removes one. A replicator copies all keys as they are."""
         if self._meta.format < Since.BUCKETS or context.is_replicating:
             return set_metadata(context, command)
-        reserved = buckets.reserved_keys(self._meta.format)
+        reserved = reserved_keys(self._meta.format)
         if not buckets.is_bucket_path(command.path) or reserved.isdisjoint(command.metadata):
             return set_metadata(context, command)
         check_path(command.path, self._meta.rules)

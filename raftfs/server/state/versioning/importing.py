@@ -15,7 +15,6 @@ from raftfs.common.buckets import (
     MalformedSetting,
     is_bucket_path,
     names_version,
-    reserved_keys,
     reserved_part,
     without_reserved_keys,
 )
@@ -36,6 +35,7 @@ from raftfs.server.state.commands import (
     VersionAttributes,
 )
 from raftfs.server.state.context import CommandContext
+from raftfs.server.state.files.bucket_replacement import reserved_keys
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.object_lock.guard import ObjectLockGuard

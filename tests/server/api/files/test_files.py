@@ -5,6 +5,7 @@ import hashlib
 import io
 import os
 from collections.abc import AsyncIterator
+from operator import attrgetter
 from pathlib import Path
 from urllib.parse import quote
 
@@ -81,15 +82,16 @@ async def test_compact_listing_matches_the_json_listing(api: ApiDriver) -> None:
         await api.send("PUT", f"/v1/files/d/{name}?parents", b"123", Raftfs_Meta_Colour="red")
     change = {"op": "metadata", "path": "/d/b", "metadata": {"colour": "blue"}}
     assert (await api("POST", "transactions", {"do": [change]}))[0] == 200
-    pages = []
-    for media_type in (key_listing.MEDIA_TYPE, "application/json"):
-        response = await api.send("GET", "/v1/dirs/d?order=keys&limit=3", Accept=media_type)
-        assert response.headers["Content-Type"] == media_type
-        page = key_listing.decode_page(response.body, media_type)
-        assert [entry.path for entry in page.entries] == ["/d/a", "/d/b", "/d/ü&"]
-        assert page.entries[1].contents_revision < page.entries[1].revision
-        pages.append((list(map(astuple, page.entries)), page.next, page.revision))
-    assert pages[0] == pages[1]
+    target = "/v1/dirs/d?order=keys&limit=3"
+    response = await api.send("GET", target, Accept=key_listing.MEDIA_TYPE)
+    assert response.headers["Content-Type"] == key_listing.MEDIA_TYPE
+    page = key_listing.decode_page(response.body)
+    assert [entry.path for entry in page.entries] == ["/d/a", "/d/b", "/d/ü&"]
+    assert page.entries[1].contents_revision < page.entries[1].revision
+    listed = EntryList.model_validate_json((await api.send("GET", target)).body)
+    fields = attrgetter(*key_listing.KeyListingEntry.__struct_fields__)
+    assert list(map(astuple, page.entries)) == list(map(fields, listed.entries))
+    assert (page.next, page.revision) == (listed.next, listed.revision)
 
 
 async def test_directory_can_be_created_listed_and_deleted(api: ApiDriver) -> None:
