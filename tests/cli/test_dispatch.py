@@ -126,11 +126,11 @@ def test_global_options_are_also_accepted_after_every_command() -> None:
     "words",
     [
         "--token b --direct --ca c dev status",
-        "--token a --no-direct dev --token=b --direct --ca c status",
-        "--token a --no-direct dev --ca=c --token a status --direct --token b",
+        "dev --token=b --direct --ca c status",
+        "--direct dev --ca=c status --token b",
     ],
 )
-def test_last_occurrence_of_an_option_wins(words: str, tmp_path: Path) -> None:
+def test_connection_option_may_follow_any_word(words: str, tmp_path: Path) -> None:
     assert run([*words.split(), "--dir", str(tmp_path)]) == exit_codes.NOT_FOUND
     assert connection.client_kwargs() == {"endpoints": None, "token": "b", "direct": True, "ca": "c"}
 

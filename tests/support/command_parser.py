@@ -83,11 +83,14 @@ def _split(context: Any, words: list[str], is_complete: bool) -> tuple[dict[str,
     """Return the texts of the command's parameters, and the words that remain."""
     context.resilient_parsing = False
     try:
-        given, rest, _ = context.command.make_parser(context).parse_args([*words])
+        given, rest, order = context.command.make_parser(context).parse_args([*words])
     except Exception as error:  # the classes of typer's errors differ between its releases
         if not is_complete and type(error).__name__ == "BadOptionUsage":
             return _split(context, [*words, "VALUE"], is_complete=True)
         raise Rejected(str(error)) from error
+    for option in order:
+        if order.count(option) > 1 and not (option.multiple or option.is_flag):
+            raise Rejected(f"{option.opts[0]} is repeated")
     return {
         name: text for name, text in given.items() if isinstance(text, str | int | list | tuple) and text != ()
     }, rest
@@ -135,8 +138,14 @@ def meaning(words: Sequence[str], *, is_complete: bool) -> dict[str, Any]:
             if parameter.name in step.given:
                 spellings = [name for name in parameter.opts if name in typed and name.startswith("-")]
                 label = spellings[0] if spellings else parameter.name
-                described[f"{step.name} {label}"] = repr((step.given[parameter.name], step.values.get(parameter.name)))
+                values = (step.given[parameter.name], step.values.get(parameter.name))
+                described[f"{step.name} {label}"] = repr(tuple(map(_unwrap_single, values)))
     return described
+
+
+def _unwrap_single(value: Any) -> Any:
+    """An option that has become repeatable means the same when it is given once."""
+    return value[0] if isinstance(value, list) and len(value) == 1 else value
 
 
 if __name__ == "__main__":

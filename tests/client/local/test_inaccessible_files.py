@@ -197,8 +197,8 @@ def test_two_way_sync_catches_up_once_a_directory_is_writable(
     assert [Path("here", name).read_bytes() for name in everything] == [b"old", b"old", b"new", b"new", b"new"]
 
 
-def test_sync_does_not_overwrite_a_newer_file_that_it_cannot_trash(fs: Client, folder: str, call: Call) -> None:
-    store_files(fs, folder, "locked/file")
+def test_sync_does_not_overwrite_a_newer_file_that_it_cannot_trash(blocking: Client, folder: str, call: Call) -> None:
+    store_files(blocking, folder, "locked/file")
     create_files("local/locked/file", data=b"edited")
     os.utime("local/locked/file", (2**31 - 1, 2**31 - 1))
     Path("local/locked").chmod(0o555)
