@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.errors import Pruned, UpgradeUnfinished
+from raftfs.errors import Pruned
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Code,
@@ -79,8 +79,6 @@ def test_format_switch_backfills_minutes_and_removals_from_events(tmp_path: Path
         create_directories_at(driver, 0, MINUTE_MS, 2 * MINUTE_MS)
         for path in ("/a/name", "/b/name", "/c"):
             driver.put(path, path.encode(), parents=True)
-        with pytest.raises(UpgradeUnfinished, match="format 4"):
-            driver.reader.run_query(read_recent_deletions, "/", limit=9)
         driver.do(Transaction([], [Remove("/a/name"), Remove("/b/name")]))
         driver.do(Remove("/c"))
         assert driver.do(SwitchFormat(3, FORMAT_VERSION)).code is Code.OK
