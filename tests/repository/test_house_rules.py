@@ -303,28 +303,18 @@ CLIENTS = ("raftfs/client/", "raftfs/copying/", "raftfs/interfaces/", "cli/")
 OLD_SERVER_ERRORS = {"NoSuchRoute", "UpgradeUnfinished"}
 
 
-def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[str]:
-    """Elsewhere, a handler that exists only for old servers may reword the error, or be one call of such a module."""
+def clients_have_no_fallbacks_for_old_servers(source: SourceFile) -> Iterator[str]:
+    """Servers are upgraded first. A handler that exists only for old servers may reword the error, but must raise."""
     if not source.name.startswith(CLIENTS):
         return
-    if re.search(r"/legacy([/_][a-z]\w+)?\.py$", source.name):
-        if not re.search(r"\d\.\d+\.\d", ast.get_docstring(source.tree) or ""):
-            yield f"{source.name}: the docstring does not name the releases that need it"
-        return
     for node in source.nodes(ast.Call, ast.ExceptHandler):
-        if isinstance(node, ast.Call) and _root_name(node.func) == "suppress" and _are_old_server_errors(node.args):
-            yield f"{source.name}:{node.lineno}: suppress a constant of client/api/legacy.py instead"
-        if isinstance(node, ast.ExceptHandler) and _are_old_server_errors(getattr(node.type, "elts", [node.type])):
-            calls_legacy = any(f"{name}." in ast.unparse(node.body[0]) for name in _legacy_modules(source))
-            if not calls_legacy and not isinstance(node.body[-1], ast.Raise):
-                yield f"{source.name}:{node.lineno}: this fallback belongs in a module named legacy"
-
-
-def _legacy_modules(source: SourceFile) -> Iterator[str]:
-    yield from ("legacy", "legacy_format_5")
-    for node in source.nodes(ast.ImportFrom):
-        if (node.module or "").endswith(".legacy"):
-            yield from (alias.name for alias in node.names)
+        if isinstance(node, ast.Call):
+            is_fallback = _root_name(node.func) == "suppress" and _are_old_server_errors(node.args)
+        else:
+            caught = getattr(node.type, "elts", [node.type])
+            is_fallback = _are_old_server_errors(caught) and not isinstance(node.body[-1], ast.Raise)
+        if is_fallback:
+            yield f"{source.name}:{node.lineno}: let the error of an older server reach the user"
 
 
 def _are_old_server_errors(nodes: list[ast.expr | None]) -> bool:
@@ -353,7 +343,7 @@ RULES: tuple[Rule, ...] = (
     limits_name_their_unit,
     no_test_module_is_imported,
     directories_of_tests_mirror_the_packages,
-    old_servers_are_handled_in_legacy_modules,
+    clients_have_no_fallbacks_for_old_servers,
     state_limits_come_from_the_format,
 )
 
@@ -418,9 +408,8 @@ VIOLATIONS = [
     (no_test_module_is_imported, "tests/x.py", "from tests.client.test_calls import write\n"),
     (no_test_module_is_imported, "tests/x.py", "from tests.client import test_calls\n"),
     (directories_of_tests_mirror_the_packages, "tests/s3/test_x.py", ""),
-    (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("errors.NoSuchRoute", "send_otherwise()")),
-    (old_servers_are_handled_in_legacy_modules, "cli/x.py", "with suppress(UpgradeUnfinished):\n    send()\n"),
-    (old_servers_are_handled_in_legacy_modules, "cli/legacy.py", '"""For old nodes."""\n'),
+    (clients_have_no_fallbacks_for_old_servers, "cli/x.py", _handler("errors.NoSuchRoute", "send_otherwise()")),
+    (clients_have_no_fallbacks_for_old_servers, "cli/x.py", "with suppress(UpgradeUnfinished):\n    send()\n"),
     (one_module_owns_fsync, "raftfs/server/chunks/store.py", "import os\nos.fsync(3)\n"),
     (one_module_owns_fsync, "cli/main.py", "import os\nsync = os.fdatasync\n"),
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
@@ -467,10 +456,8 @@ VALID_EXAMPLES = [
     (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession(connector=KeepaliveConnector())\n"),
     (no_test_module_is_imported, "tests/x.py", "from aiohttp.test_utils import RawTestServer\n"),
     (directories_of_tests_mirror_the_packages, "tests/interfaces/s3/test_x.py", ""),
-    (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "legacy.send()")),
-    (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "raise UpgradeUnfinished('x')")),
-    (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("(Forbidden, NoSuchRoute)", "pass")),
-    (old_servers_are_handled_in_legacy_modules, "cli/legacy.py", '"""For nodes up to release 0.2.1."""\n'),
+    (clients_have_no_fallbacks_for_old_servers, "cli/x.py", _handler("NoSuchRoute", "raise UpgradeUnfinished('x')")),
+    (clients_have_no_fallbacks_for_old_servers, "cli/x.py", _handler("(Forbidden, NoSuchRoute)", "pass")),
     (one_module_owns_fsync, "raftfs/common/disk/fsync.py", "import os\nos.fsync(3)\n"),
     (
         one_module_owns_fsync,

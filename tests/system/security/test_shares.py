@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from raftfs import AsyncClient, errors
-from raftfs.client.legacy import revoke_token_and_its_shares
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
@@ -188,5 +187,5 @@ async def test_token_is_revoked_with_its_own_shares_only(tmp_path: Path) -> None
         await fs.admin.tokens.revoke("ci")
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
         assert (len(await fs.shares.list()), len(await fs.shares.list(token="ci"))) == (2, 1)
-        await revoke_token_and_its_shares(fs, "ci")
+        await fs.admin.tokens.revoke("ci", shares=True)
         assert (await fs.admin.tokens.list(), await fs.shares.list()) == ([], [earlier])
