@@ -117,7 +117,6 @@ def test_revoking_a_share_says_what_keeps_the_path_public(
     ("status", "code", "reason"),
     [
         (403, "forbidden", "you do not have permission"),
-        (404, "no_such_route", "a node runs an older release"),
         (200, "", "not all files were checked"),
     ],
 )

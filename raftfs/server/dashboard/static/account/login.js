@@ -57,7 +57,7 @@ async function signInWith({name, title}) {
 }
 
 async function showProviders() {
-  const providers = await loadProviders().catch(() => []); // older nodes lack the route, and tokens work without it
+  const providers = await loadProviders().catch(() => []); // tokens work without them
   const buttons = providers.map(provider => make("button",
     {type: "button", class: "main", disabled: !canGenerateSecrets(), onclick: () => signInWith(provider)}, `Sign in with ${provider.title}`));
   byId("providers").replaceChildren(...buttons);

@@ -18,7 +18,7 @@ function kindOf(entry) {
   return entry.s3 ? "s3" : entry.type;
 }
 
-/** Return a map from names to the details of unexpired service accounts. Older nodes have neither them nor the route. */
+/** Return a map from names to the details of unexpired service accounts. */
 async function loadAccountDetails(entries) {
   if (!entries.some(entry => entry.parent)) return new Map();
   const {service_accounts: accounts} = await getJson("v1/service-accounts");

@@ -10,9 +10,9 @@ const OLD_S = 10; // the age from which a measurement is pointed out as an earli
 
 const capitalize = text => text[0].toUpperCase() + text.slice(1);
 
-/** A member reports only its largest histories, and an older release none. */
+/** A member reports only its largest histories. */
 function historyRows(members) {
-  const sizes = members.map(member => new Map((member.histories ?? []).map(one => [one.bucket, formatBytes(one.bytes)])));
+  const sizes = members.map(member => new Map(member.histories.map(one => [one.bucket, formatBytes(one.bytes)])));
   const buckets = new Set(sizes.flatMap(ofMember => [...ofMember.keys()]));
   return [...buckets].map(bucket => [`… of which in ${bucket}`, ...sizes.map(ofMember => ofMember.get(bucket) ?? "Unknown")]);
 }
@@ -51,14 +51,13 @@ function describeAccuracy(members) {
     ageS >= OLD_S ? ` The oldest measurement began ${formatSeconds(ageS)} ago.` : ""].join("");
 }
 
-/** Load the panel. It reports its own errors, so that the rest of the page also works with older nodes. */
+/** Load the panel. It reports its own errors, so that the rest of the page works without it. */
 export async function loadDiskUsage() {
   let members;
   try {
     ({members} = await fetchNow("v1/cluster/usage"));
   } catch (error) {
-    const reason = error.code === "no_such_route" ? "the responding node runs a release before 0.4.0" : error.message;
-    return panel(TITLE, null, note(`The usage of the disks is unknown: ${reason}.`));
+    return panel(TITLE, null, note(`The usage of the disks is unknown: ${error.message}.`));
   }
   const known = members.filter(member => !member.unknown);
   return panel(TITLE, null,

@@ -40,8 +40,7 @@ async function askSchedule() {
 }
 
 export const schedulePage = new LivePage(TITLE, async () => {
-  const {snapshot_every_s: every = null, snapshot_keep_s: keep, snapshot_locked: locked} = await fetchNow(SETTINGS_URL);
-  if (every === null) return panel(TITLE, null, note("Schedules are not available until the upgrade of the cluster has finished."));
+  const {snapshot_every_s: every, snapshot_keep_s: keep, snapshot_locked: locked} = await fetchNow(SETTINGS_URL);
   return panel(TITLE, make("button", {onclick: () => tryOrNotify("Could not load the schedule", askSchedule)}, "Change schedule"),
     every ? figures(["Interval", formatAge(every)], ["Kept for", formatAge(keep)], ["Locked", locked ? "yes" : "no"]) : note("No snapshots are scheduled."));
 });

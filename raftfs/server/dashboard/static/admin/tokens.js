@@ -22,7 +22,7 @@ const filter = make("input", {type: "search", placeholder: "Filter", "aria-label
 const countText = make("span", {class: "soft", role: "status"});
 const moreButton = make("button", {hidden: true, onclick: showMore}, "Show more");
 
-const formatLastUse = ms => ms ? formatTimeAgo(ms) : ms === null ? "no use recorded" : "unknown"; // older nodes omit it
+const formatLastUse = ms => ms ? formatTimeAgo(ms) : "no use recorded";
 
 function formatCreator({creator, imported_by: importer}) {
   const text = creator === "root:root" ? "root token" : creator ?? "unknown";

@@ -19,7 +19,7 @@ import {accessBlockSetting, fetchOwnAcl, publicAccessSetting} from "./public_acc
 import {bucketUrl, fetchBucket} from "./requests.js";
 import {versioningSetting} from "./versioning.js";
 
-// Each setting is a function of {bucket, path, cluster, hasFormat6, access, ownAcl}. It returns its `title`, its `lines`
+// Each setting is a function of {bucket, path, cluster, access, ownAcl}. It returns its `title`, its `lines`
 // of text, an optional `hint`, its `field` in `bucket.errors`, and `actions`: pairs of a label and `ask(bucket, changed)`.
 
 function objectLockSetting({bucket, path}) {
@@ -84,8 +84,7 @@ export async function bucketPanels(name, changed, deleted) {
   const path = `/${bucket.name}`;
   const [cluster, access, ownAcl] = await Promise.all([
     fetchNow(SETTINGS_URL), fetchPublicAccess(path, {searchMs: POLL_SEARCH_MS}), fetchOwnAcl(bucket)]);
-  const hasFormat6 = Number.isInteger(cluster.ignore_public_acls); // earlier data formats lack this setting
-  const facts = {bucket, path, cluster, hasFormat6, access, ownAcl};
+  const facts = {bucket, path, cluster, access, ownAcl};
   const rows = SETTINGS.map(setting => settingRow(setting(facts), bucket, changed));
   return [backLink, overviewPanel(bucket, deleted), panel("Settings", null, make("ul", {class: "bucket-settings"}, rows))];
 }

@@ -79,11 +79,10 @@ async function askPolicy({name}, changed) {
     make("p", {class: "soft"}, "A policy only extends the cluster's history. To delete versions sooner, use a lifecycle rule."));
 }
 
-export function historyPolicySetting({bucket, path, cluster, hasFormat6}) {
+export function historyPolicySetting({bucket, path, cluster}) {
   const history = `${formatQuantity(cluster.history_versions, "version")} for ${formatAge(cluster.history_age_s)}`;
   let hint = `The cluster's history also keeps ${history}.`;
   if (!bucket.history_policy) hint = `Old versions expire with the cluster's history, which keeps ${history}.`;
-  if (!hasFormat6) hint += " History policies are not available until the cluster's upgrade has finished.";
-  const canEdit = hasFormat6 && hasRole("admin", path);
+  const canEdit = hasRole("admin", path);
   return {title: "History policy", lines: [describePolicy(bucket.history_policy)], hint, actions: canEdit ? [["Edit", askPolicy]] : []};
 }

@@ -177,13 +177,12 @@ function askBlock({name, public_access_block, errors}, changed) {
     make("p", {class: "soft"}, "Ignored ACLs and policies are not deleted. They take effect again when you clear the option."));
 }
 
-export function accessBlockSetting({bucket, path, hasFormat6}) {
+export function accessBlockSetting({bucket, path}) {
   const lines = BLOCK_OPTIONS.filter(({field}) => bucket.public_access_block?.[field]).map(option => option.label);
   return {
     title: "Public access block",
     field: "public_access_block",
     lines: lines.length ? lines : ["Off"],
-    hint: hasFormat6 ? null : "It is not available until the cluster's upgrade has finished.",
-    actions: hasFormat6 && hasRole("writer", path) ? [["Edit", askBlock]] : [],
+    actions: hasRole("writer", path) ? [["Edit", askBlock]] : [],
   };
 }

@@ -17,10 +17,8 @@ async function save(name, versioning, changed) {
   changed();
 }
 
-function askToEnable({name, versioning}, hasFormat6, changed) {
-  const effect = hasFormat6
-    ? "The history policy becomes unlimited: every version is kept, and uses disk space, until a request or a lifecycle rule deletes it."
-    : "Old versions expire with the cluster's history, because history policies are not available until the cluster's upgrade has finished.";
+function askToEnable({name, versioning}, changed) {
+  const effect = "The history policy becomes unlimited: every version is kept, and uses disk space, until a request or a lifecycle rule deletes it.";
   showForm(`Enable versioning for ${name}?`, "Enable versioning", () => save(name, "Enabled", changed),
     make("p", {}, effect), versioning ? null : make("p", {class: "warn"}, VERSIONING_IS_PERMANENT));
 }
@@ -31,10 +29,10 @@ function askToSuspend({name}, changed) {
       "Other versions and the history policy stay as they are."));
 }
 
-export function versioningSetting({bucket, path, hasFormat6}) {
+export function versioningSetting({bucket, path}) {
   const setting = {title: "Versioning", field: "versioning", lines: [describeVersioning(bucket)], actions: []};
   if (!hasRole("writer", path)) return setting;
-  if (bucket.versioning !== "Enabled") setting.actions.push(["Enable", (current, changed) => askToEnable(current, hasFormat6, changed)]);
+  if (bucket.versioning !== "Enabled") setting.actions.push(["Enable", askToEnable]);
   else if (bucket.object_lock) setting.hint = "It cannot be suspended, because the bucket has object lock.";
   else setting.actions.push(["Suspend", askToSuspend]);
   return setting;

@@ -39,14 +39,7 @@ function showMore() {
   page.reload();
 }
 
-async function fetchPage(query) {
-  try {
-    return await fetchNow(`v1/buckets?${new URLSearchParams({...query, history_bytes: true})}`);
-  } catch (error) {
-    if (error.code !== "invalid_request") throw error;
-    return fetchNow(`v1/buckets?${new URLSearchParams(query)}`); // releases up to 0.4.1 reject the parameter
-  }
-}
+const fetchPage = query => fetchNow(`v1/buckets?${new URLSearchParams({...query, history_bytes: true})}`);
 
 async function fetchBuckets() {
   const buckets = [];

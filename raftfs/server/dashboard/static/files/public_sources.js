@@ -16,7 +16,6 @@ const TYPE_ORDER = ["acl", "policy", "share"];
 
 function describeFailure(error) {
   if (error.code === "forbidden") return "you do not have permission to check this";
-  if (error.code === "no_such_route") return "a node runs an older release";
   return error.message;
 }
 

@@ -141,14 +141,7 @@ async function findFiles(path, revision) {
 }
 
 /** Like `undeleteIfAbsent`, but a directory does not get back the entries that were deleted before it. */
-async function undeleteAsRemoved(path, revision) {
-  try {
-    return await undeleteIfAbsent({from: path, revision, as_removed: true});
-  } catch (error) { // nodes up to release 0.5.0 reject the field, but always behave that way
-    if (!error.message.includes("as_removed")) throw error;
-  }
-  return undeleteIfAbsent({from: path, revision});
-}
+const undeleteAsRemoved = (path, revision) => undeleteIfAbsent({from: path, revision, as_removed: true});
 
 /** Return true if an entry of the trash was deleted as part of `directory`, and is therefore restored with it. */
 const isPartOf = (entry, directory) =>
