@@ -163,6 +163,13 @@ def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster
     browser.find(".table tr", "before <b>")
     assert axe_violations(browser) == []
     assert [one.name for one in client.snapshots.list()] == ["before <b>"]
+    browser.wait_gone("dialog[open]")
+    browser.click("main button.main", "New")
+    browser.press("before <b>", Keys.TAB, "1h", Keys.ENTER)
+    browser.find("dialog .problem", "exists already")
+    assert [one.expires_ms for one in client.snapshots.list()] == [None]
+    browser.click("dialog button", "Cancel")
+    browser.wait_gone("dialog[open]")
     browser.click('[aria-label="Delete before <b>"]')
     browser.click("dialog button", "Delete")
     browser.wait_gone(".table tr", "before")

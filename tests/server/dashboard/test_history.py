@@ -124,6 +124,24 @@ def test_undo_reverts_one_step_at_a_time(browser: Browser, cluster: LocalCluster
 
 
 @pytest.mark.deep
+def test_undo_of_a_rename_into_a_directory_moves_only_the_file(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    client.write("/filing/archive/old.txt", b"old", parents=True)
+    client.write("/filing/report", b"report")
+    log_in(browser, cluster, "/filing")
+    run_action(browser, "report", "Rename")
+    browser.press("archive/", Keys.ENTER)
+    browser.wait_gone("dialog[open]")
+    browser.find(".notice", "Moved report")
+    assert client.read("/filing/archive/report") == b"report"
+    browser.press(Keys.CONTROL + "z")
+    wait_until("the old name", lambda: client.exists("/filing/report"))
+    assert client.read("/filing/report") == b"report"
+    assert [entry.name for entry in client.list("/filing/archive")] == ["old.txt"]
+
+
+@pytest.mark.deep
 def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

@@ -107,3 +107,25 @@ async def test_overdue_pass_and_paused_rules_are_shown(browser: Browser, tmp_pat
         await asyncio.to_thread(browser.open, f"{idle.urls[0]}/#lifecycle")
         await asyncio.to_thread(browser.find, ".table .warn", "Paused until ")
         await asyncio.to_thread(browser.open, "about:blank")
+
+
+@pytest.mark.deep
+def test_preview_lists_every_path_or_calls_them_examples(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    paths = [f"/previewed/{name}" for name in ("a0", "a1", "a2", "a3", "a4", "a5", "a6", "b0", "b1", "b2", "b3")]
+    for path in paths:
+        client.write(path, b"x", parents=True)
+    due = [LifecycleRule(id="all", expire_s=1)]
+    wait_until("the files are a second old", lambda: client.admin.lifecycle.preview("/previewed", due).files == 11)
+    log_in(browser, cluster, "lifecycle")
+    browser.click("main button.main", "New rule")
+    browser.press(Keys.CONTROL + "a")
+    browser.press("/previewed", Keys.ENTER)
+    browser.find("dialog h2", "Lifecycle rule for /previewed")
+    browser.press("all", Keys.TAB, "a", Keys.TAB, "1s")
+    assert browser.find(".rule-preview", "would delete 7 files").text.splitlines()[1:] == paths[:7]
+    browser.find('dialog [placeholder="all files"]').send_keys(Keys.BACKSPACE)
+    shown = browser.find(".rule-preview", "would delete 11 files").text.splitlines()[1:]
+    assert shown == ["For example:", *paths[:10]]
+    browser.click("dialog button", "Cancel")

@@ -10,13 +10,16 @@ import {describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRu
 
 const PREVIEW_DELAY_MS = 300;
 const PREVIEW_PAGES_MAX = 100;
-const EXAMPLES_MAX = 3;
+const EXAMPLES_MAX = 10;
 const COUNTERS = ["files", "file_bytes", "versions", "version_bytes"];
 
 function describePreview(total, isComplete) {
   if (total.files || total.versions) return `This rule would delete ${isComplete ? "" : "at least "}${describeTotals(total)} now.`;
   return `This rule would delete nothing now${isComplete ? "" : " in the part of the folder that has been checked"}.`;
 }
+
+/** Return true if the rule may delete something at other paths than the listed ones. */
+const hasOnlyExamples = ({examples, files, versions, next}) => examples.length > 0 && (next !== null || examples.length < files + versions);
 
 /** Shows what a rule would delete below `path`, counting page by page until another rule is shown or the dialog closes. */
 class Preview {
@@ -53,6 +56,7 @@ class Preview {
     if (generation !== this.#generation || !this.element.isConnected) return;
     this.shown = JSON.stringify(rule);
     this.element.replaceChildren(make("p", {}, describePreview(total, total.next === null)),
+      ...hasOnlyExamples(total) ? [make("p", {class: "soft"}, "For example:")] : [],
       ...total.examples.map(path => make("div", {class: "soft"}, nameElement(path))));
     if (total.next !== null && pages < PREVIEW_PAGES_MAX) this.#count(rule, total, generation, pages + 1);
   }

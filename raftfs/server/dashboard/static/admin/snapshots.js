@@ -56,7 +56,14 @@ function askNewSnapshot() {
   const name = make("input", {required: true, autocomplete: "off"});
   const lifetime = lifetimeField("Expires after", {empty: "never"});
   const locked = make("input", {type: "checkbox", onchange() { lifetime.input.required = locked.checked; }});
-  showForm("Create a snapshot of all files", "Create", () => (locked.checked ? confirmLock : save)({name: name.value, expires_s: lifetime.read()}),
+  async function create() {
+    const snapshot = {name: name.value, expires_s: lifetime.read()};
+    // If no file has changed since the snapshot of that name, the request would only change when it expires.
+    const {snapshots} = await getJson("v1/snapshots");
+    if (snapshots.some(existing => existing.name === snapshot.name)) throw new Error(`The snapshot ${snapshot.name} exists already.`);
+    await (locked.checked ? confirmLock : save)(snapshot);
+  }
+  showForm("Create a snapshot of all files", "Create", create,
     labelled("Name", name), lifetime.element, make("label", {class: "fields"}, locked, "Lock it until it expires"));
   name.focus();
 }

@@ -22,9 +22,11 @@ async function moveWithUndo(verb, name, moves) {
   }
 }
 
-/** Rename an entry. A name that starts with "/" is a path, and moves the entry there. Throws ApiError. */
+/** Rename an entry. A name that starts with "/" is a path, and one that ends with "/" is the directory to move the
+ *  entry into. Throws ApiError. */
 export async function rename(entry, name) {
-  const to = join(parent(entry.path), name);
+  // The server would add the entry's name too, but the undo needs the final path, or it would move that directory.
+  const to = join(parent(entry.path), name.endsWith("/") ? name + baseName(entry.path) : name);
   if (to !== entry.path) await moveWithUndo(parent(to) === parent(entry.path) ? "Renamed" : "Moved", entry.name, [[entry.path, to]]);
 }
 
