@@ -20,8 +20,9 @@ MTIME: Final = "mtime"
 ATIME: Final = "atime"
 CTIME: Final = "ctime"
 DEVICE: Final = "rdev"
-MOUNT_IDENTITY: Final = "inode"
-"""A random value with which a mount creates a file; see ``mount.writeback.new_creation_mark``."""
+MOUNT_MARK: Final = "inode"
+"""A random value that a mount writes when it creates a file, and another one with all saves of one open file. Pruning
+recognizes those saves by it (``server.state.history.version_limit``). The key's name is that of its first use."""
 
 SYMLINK_TYPE: Final = "inode/symlink"
 """The content type of a file whose content is the target of a symbolic link."""

@@ -1,6 +1,7 @@
 """The mount's client: ``AsyncClient`` plus the requests that only mounts send."""
 
 import asyncio
+import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
@@ -22,6 +23,7 @@ from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads
 from raftfs.common import paths
+from raftfs.common.disk.file_attributes import MOUNT_MARK
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.protocol.headers import ANCESTORS_REVISION, LOOKUP, NAMES_REVISION, PARENT_INODE
@@ -73,6 +75,11 @@ TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 def may_have_been_applied(error: RaftfsError) -> bool:
     """Return True unless the write was certainly rejected. An invalid response, such as a proxy's, does not tell."""
     return error.outcome != "not_applied" and isinstance(error, (*TRANSIENT_ERRORS, BadAnswer))
+
+
+def new_mark() -> dict[str, str]:
+    """Return the metadata with a new ``MOUNT_MARK``."""
+    return {MOUNT_MARK: str(secrets.randbits(52))}
 
 
 def apply_metadata_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict[str, str]:

@@ -15,7 +15,6 @@ Until a file is saved, it has an inode number chosen by the mount, which it keep
 import asyncio
 import errno
 import logging
-import secrets
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,7 +25,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
 from raftfs.common import paths
 from raftfs.common.backoff import Backoff
-from raftfs.common.disk.file_attributes import CTIME, MOUNT_IDENTITY, MTIME, time_text
+from raftfs.common.disk.file_attributes import CTIME, MOUNT_MARK, MTIME, time_text
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     AlreadyExists,
@@ -564,11 +563,6 @@ def _add_create_operations(transaction: Transaction, item: _BatchItem) -> None:
         transaction.write(item.path, item.data, if_absent=True, content_type=entry.content_type, metadata=metadata)
 
 
-def new_creation_mark() -> dict[str, str]:
-    """Return random metadata for a new file, by which the mount recognizes it if the response to its save is lost."""
-    return {MOUNT_IDENTITY: str(secrets.randbits(52))}
-
-
 def _have_same_creation_mark(created: Entry, found: Entry) -> bool:
-    mark = created.metadata.get(MOUNT_IDENTITY)
-    return mark is not None and mark == found.metadata.get(MOUNT_IDENTITY)
+    mark = created.metadata.get(MOUNT_MARK)
+    return mark is not None and mark == found.metadata.get(MOUNT_MARK)

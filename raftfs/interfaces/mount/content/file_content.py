@@ -64,6 +64,7 @@ from raftfs.interfaces.mount.store_client import (
     PreparedAppend,
     apply_metadata_changes,
     may_have_been_applied,
+    new_mark,
 )
 from raftfs.models import Entry
 from raftfs.models.transactions import AppendOperation, TransactionResult
@@ -139,6 +140,8 @@ class FileContent:
         self._append_complete.set()
         # The last logged reason why the file cannot be saved yet.
         self.logged_error = ""
+        # The metadata that all saves have in common until the last writer closes the file.
+        self._mark = new_mark()
         self._dirty = DirtyExtents()
         # The version below the dirty extents. Saves are conditional on it.
         self._version = node.observed
@@ -175,6 +178,11 @@ class FileContent:
         """Return True if a background save is due: immediately for appends, because programs on other machines may
         follow the file (`tail -f`), and otherwise once the oldest unsaved change is ``UNSAVED_AGE_S_MAX`` old."""
         return bool(self._dirty.appended) or now_s - self._unsaved_since_s >= UNSAVED_AGE_S_MAX
+
+    def note_first_writer(self) -> None:
+        """Make the history keep what earlier writers have left, however often the new ones save. This object outlasts
+        them if another program has the file open for reading."""
+        self._mark = new_mark()
 
     def backdate_changes(self, age_s: float) -> None:
         """Record that the data just written may have waited in the kernel for ``age_s``."""
@@ -441,7 +449,7 @@ class FileContent:
         node, is_in_place = self._node, self._dirty.has_in_place_changes and self._pending_append is None
         if is_in_place and self._dirty.discards_stored_data:  # the end is known, so one version can have everything
             self._dirty.convert_appends_to_writes(self._version.entry.size)
-        changes: MetadataChanges = dict(node.pending_metadata)
+        changes: MetadataChanges = {**node.pending_metadata, **self._mark}
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these
             changes[MODE] = node.metadata[MODE]
         try:

@@ -26,8 +26,8 @@ from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.abi import FuseRequest
 from raftfs.interfaces.mount.kernel.channel import FuseError, Reply
 from raftfs.interfaces.mount.locking.file_locks import FileLockManager
-from raftfs.interfaces.mount.store_client import EntryAtRevision
-from raftfs.interfaces.mount.writeback import Writeback, new_creation_mark
+from raftfs.interfaces.mount.store_client import EntryAtRevision, new_mark
+from raftfs.interfaces.mount.writeback import Writeback
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
 
@@ -79,7 +79,7 @@ class NamespaceHandlers:
         parent = self._tree[request.node_id]
         if not stat.S_ISSOCK(mode):  # the kernel does not retry ``bind`` after ESTALE
             self._reject_create_if_stale(parent, request.pid)
-        new_metadata = {**(metadata or {}), **new_creation_mark(), **self._new_metadata(request, parent, mode)}
+        new_metadata = {**(metadata or {}), **new_mark(), **self._new_metadata(request, parent, mode)}
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_for_deferred_journal(self._view.child_path(parent, name)) if is_free else None
         if lease is not None or (

@@ -146,6 +146,8 @@ class OpenFiles:
         call has fetched its version, so the kernel may have the right attributes even without any pages."""
         content = self._ensure_content(node)
         node.ref_count += 1
+        if _is_writable_open(flags) and not node.writers:
+            content.note_first_writer()
         node.writers += _is_writable_open(flags)
         is_cached = node.page_cache_revision == node.entry.contents_revision and not node.alias_ids
         is_reading = not (_is_writable_open(flags) or flags & os.O_TRUNC)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
-from raftfs.common.disk.file_attributes import ATIME, CTIME, DEVICE, GID, MODE, MOUNT_IDENTITY, MTIME, UID
+from raftfs.common.disk.file_attributes import ATIME, CTIME, DEVICE, GID, MODE, MOUNT_MARK, MTIME, UID
 from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.store_client import MetadataChanges
 
@@ -18,7 +18,7 @@ _ENODATA_PREFIXES: Final = (b"security.capability", b"trusted.", _USER_PREFIX)
 """For these prefixes, a missing attribute is ENODATA. For others it is EOPNOTSUPP, after which programs stop asking:
 `ls -l` would otherwise request ``security.selinux`` for every file."""
 _BASE64_PREFIX: Final = "0s"  # as in getfattr and setfattr
-_RESERVED_KEYS: Final = frozenset({ATIME, CTIME, DEVICE, GID, MODE, MOUNT_IDENTITY, MTIME, UID})
+_RESERVED_KEYS: Final = frozenset({ATIME, CTIME, DEVICE, GID, MODE, MOUNT_MARK, MTIME, UID})
 _ESCAPED_KEY_PREFIX: Final = "xattr:"
 """The key prefix for names that are in ``_RESERVED_KEYS``, are not UTF-8, or contain a colon. Other keys with a colon
 belong to other interfaces (``s3:``), and programs must neither see nor change them."""

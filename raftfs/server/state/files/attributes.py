@@ -29,8 +29,8 @@ def metadata_after_append(metadata: Mapping[str, str], version: int) -> dict[str
 
 def is_modified_by_old_mount(metadata: Mapping[str, str], old: VersionRow) -> bool:
     """Mounts of releases before format 6 mark a modification in place by leaving a random metadata value unchanged."""
-    mark = metadata.get(attributes.MOUNT_IDENTITY)
-    return mark is not None and mark == namespace.decode_record(old.metadata).metadata.get(attributes.MOUNT_IDENTITY)
+    mark = metadata.get(attributes.MOUNT_MARK)
+    return mark is not None and mark == namespace.decode_record(old.metadata).metadata.get(attributes.MOUNT_MARK)
 
 
 def metadata_after_write(given: dict[str, str], content_type: str | None, old: VersionRow | None) -> dict[str, str]:

@@ -6,16 +6,14 @@ Past rows (old versions and names) are scanned twice, each time in the order of 
 - *By count*: when a version has ended, its file may have one old version too many. The oldest is then deleted, even if
   the rest of its revisions is still readable. From the revision ``whole`` on, no row is missing.
 
-Versions with different data are counted separately from those that differ only in metadata, so that frequent metadata
-changes do not push out old contents. Rows that a snapshot or a read hold keeps (see ``protection``) are rescanned when
-it is deleted. A forgotten version (see ``forgetting``) is always deleted.
+``version_limit`` decides which versions count. Rows that a snapshot or a read hold keeps (see ``protection``) are
+rescanned when it is deleted. A forgotten version (see ``forgetting``) is always deleted.
 
 Removing a directory only ends its name. The rows below it stay live until that name is pruned; then they end too, as of
 the revision of the removal, and are pruned accordingly.
 """
 
 import sqlite3
-from collections import Counter
 from contextlib import closing
 
 from raftfs.compatibility.formats import Since
@@ -25,6 +23,7 @@ from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
 from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, prune_indexes
+from raftfs.server.state.history.version_limit import CountedVersion, Successor, excess_versions
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.queries.protection import Deletion, EndedRow, LastName, Protections, read_window_s
 from raftfs.server.state.rules import Rules
@@ -57,10 +56,6 @@ from raftfs.server.state.versioning.change_tracker import ChangeTracker, do_kept
 # A file whose last version was forgotten does not count as removed: an older version may have replaced it.
 _IS_NAME_COUNTED = "gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode)"
 _VERSION_NOT_FORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode AND revision = p.rev_from)"
-
-
-_PastVersion = tuple[int, int, int | None, int]
-"""(``rev_from``, ``rev_to``, ``content``, ``size``)"""
 
 
 def _retention_start_ms(db: sqlite3.Connection, now_ms: int, rules: Rules) -> int:
@@ -294,23 +289,27 @@ class _PruneStep:
             return
         counted = _VERSION_NOT_FORGOTTEN if self._has_forgotten else ""
         query = (
-            f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
-            " ORDER BY rev_from DESC LIMIT ? OFFSET ?"
+            f"SELECT rev_from, rev_to, content, size, metadata FROM version_past p WHERE inode = ?"
+            f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT ? OFFSET ?"
         )
-        beyond = self._db.execute(query, (newest.inode, newest.rev_from, 1, versions)).fetchall()
+        beyond = [CountedVersion(*row) for row in self._db.execute(query, (newest.inode, newest.rev_from, 1, versions))]
         if beyond and self._rules.metadata_leave_contents:
-            following = self._db.execute(
-                "SELECT content, size FROM version WHERE inode = :inode AND rev_from = :at UNION ALL"
-                " SELECT content, size FROM version_past WHERE inode = :inode AND rev_from = :at",
-                {"inode": newest.inode, "at": newest.rev_to},
-            ).fetchone()
-            rows = self._db.execute(query, (newest.inode, newest.rev_from, -1, 0)).fetchall()
+            rows = [CountedVersion(*row) for row in self._db.execute(query, (newest.inode, newest.rev_from, -1, 0))]
             self._rows_searched += len(rows)
-            beyond = _excess_versions(rows, versions, following)
-        for rev_from, rev_to, content, _ in beyond:
-            if not self._by_count.keeps(EndedRow(rev_from, rev_to, content, newest.inode)):
-                self._drop_version(newest.inode, rev_from, content)
-                self._oldest_complete = max(self._oldest_complete, rev_to)
+            separates_saves = self._version >= Since.INTERMEDIATE_SAVES
+            beyond = excess_versions(rows, versions, self._successor_of(newest), separates_saves=separates_saves)
+        for row in beyond:
+            if not self._by_count.keeps(EndedRow(row.rev_from, row.rev_to, row.content, newest.inode)):
+                self._drop_version(newest.inode, row.rev_from, row.content)
+                self._oldest_complete = max(self._oldest_complete, row.rev_to)
+
+    def _successor_of(self, past: PastRow) -> Successor | None:
+        row = self._db.execute(
+            "SELECT content, size, metadata FROM version WHERE inode = :inode AND rev_from = :at UNION ALL"
+            " SELECT content, size, metadata FROM version_past WHERE inode = :inode AND rev_from = :at",
+            {"inode": past.inode, "at": past.rev_to},
+        ).fetchone()
+        return None if row is None else Successor(*row)
 
     def _drop_oldest_file_at_name(self, newest: PastRow, versions: int) -> None:
         """If more than ``versions`` files had this name up to the row ``newest``, delete the oldest of them.
@@ -385,20 +384,3 @@ class _PruneStep:
         else:
             row = (*key, PRUNED_INODE, rev_from, rev_to, ended_ms, 0)
             self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
-
-
-def _excess_versions(
-    rows: list[_PastVersion], versions: int, following: tuple[int | None, int] | None
-) -> list[_PastVersion]:
-    """Return a file's old versions that exceed the limit of ``versions`` distinct contents, or of ``versions`` metadata
-    changes per content. ``rows``: all old versions, newest first. ``following``: (content, size) of the version after
-    them, whose content does not count as old."""
-    found, beyond = Counter[tuple[int | None, int]](), []
-    for row in rows:
-        contents = row[2:]
-        is_old = contents != following and contents not in found
-        if found[contents] >= versions or (is_old and len(found.keys() - {following}) >= versions):
-            beyond.append(row)
-        else:
-            found[contents] += 1
-    return beyond

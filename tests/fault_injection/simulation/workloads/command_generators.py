@@ -12,6 +12,7 @@ from typing import Any, Final, get_args
 from msgspec.structs import replace
 
 from raftfs.common import buckets
+from raftfs.common.disk.file_attributes import MOUNT_MARK
 from raftfs.common.revisions import FileRevision
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
@@ -180,6 +181,8 @@ class CommandSource:
 
     def new_file(self, size: int, data: bytes | None = None, upload: int | None = None) -> c.CommitFile:
         path, metadata = self.file(), {self.pick("key", "mtime"): self.name()}
+        if "mtime" in metadata:  # as from a mount; two marks let the saves of two open files interleave
+            metadata[MOUNT_MARK] = str(size % 2)
         return c.CommitFile(
             path,
             size,

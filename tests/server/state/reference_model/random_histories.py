@@ -4,6 +4,7 @@ history is pruned. They reach deeper states than hypothesis, which finds the sim
 import random
 from collections.abc import Callable, Sequence
 
+from raftfs.common.disk.file_attributes import MOUNT_MARK
 from raftfs.server.state.commands import (
     Append,
     Command,
@@ -109,6 +110,14 @@ def change_keys(run: Comparison, rng: random.Random) -> None:
     )
 
 
+def save_open_file(run: Comparison, rng: random.Random) -> None:
+    """Save a file several times, as a mount does while a program has it open."""
+    path = existing_path(run, rng)
+    mark = {MOUNT_MARK: str(run.model.revision)}
+    for _ in range(rng.randint(1, 5)):
+        run.apply_command(CommitFile(path, 1, rng.randbytes(1), metadata=mark, in_place=True))
+
+
 def draw_weighted[T](makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
     (make,) = rng.choices([make for _, make in makers], [weight for weight, _ in makers])
     return make()
@@ -135,6 +144,8 @@ def _run_steps(run: Comparison, rng: random.Random, *, has_rules: bool) -> None:
             run.compact_appends(rng.randrange(9), rng.choice([50, 100]))
         if rng.random() < 0.1:
             run.forget(rng.randrange(99), rng.randrange(99), rng.randint(1, 4))
+        if step % 25 == 5:
+            save_open_file(run, random.Random(step))
         if has_rules and rng.random() < 0.15:
             apply_lifecycle_rules(run, rng)
             change_keys(run, rng)  # both remove the directories that they leave empty
