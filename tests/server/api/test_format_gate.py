@@ -8,11 +8,11 @@ from raftfs.compatibility.version_numbers import SERVED_FORMAT_MIN, UNDECIDED
 from raftfs.server.service.service import Service
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
-from tests.support.three_services import fake_cluster
+from tests.support.three_services import fake_cluster, until
 from tests.system.security.token_requests import AUTH, ROOT, send
 
 OLD_FORMAT = SERVED_FORMAT_MIN - 1
-REPORTS = ("/livez", "/metrics", "/v1/cluster", "/v1/cluster/leader", "/v1/cluster/members", "/v1/cluster/scrub")
+REPORTS = ("/livez", "/metrics", *(f"/v1/cluster{name}" for name in ("", "/leader", "/members", "/scrub", "/usage")))
 
 
 def format_check(service: Service) -> str:
@@ -36,8 +36,10 @@ async def test_only_reports_are_served_until_the_switch(tmp_path: Path, version:
         assert (await send(node.url, "PUT", "/v1/files/f", ROOT)).status == 201
 
 
-async def test_postponed_switch_names_the_setting(tmp_path: Path) -> None:
+async def test_postponed_switch_names_the_setting(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with fake_cluster(tmp_path, 1, version=OLD_FORMAT, auto_switch=False) as cluster:
+        cluster.leader.context.background.spawn(cluster.leader.format_switcher.run(), "format version")
+        await until(lambda: "remove `auto_switch = false`" in caplog.text)
         await cluster.leader.format_switcher.run_round(OLD_FORMAT)
         assert "remove `auto_switch = false`" in format_check(cluster.leader)
 

@@ -26,7 +26,7 @@ def choose_next_format(present: int, members: Collection[NodeStatus | None], *, 
     waits for it. A cluster without a format cannot wait forever: unless ``wait_for_all``, it ignores such members.
     A format in which no requests are served ends without them too: the handshake admits no release that lacks the next.
     """
-    if UNDECIDED < present < SERVED_FORMAT_MIN:
+    if UNDECIDED < present < SERVED_FORMAT_MIN and None in members:
         return SERVED_FORMAT_MIN
     known = [member for member in members if member is not None]
     if not known or (None in members and (wait_for_all or present != UNDECIDED)):
