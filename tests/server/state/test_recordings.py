@@ -22,10 +22,11 @@ from raftfs.server.state.formats import min_format_for_records
 from raftfs.server.state.standby_markers import FailedReplicationPath, StandbyMarker, StandbyMarkerChange
 from tests.server.state.recorded_logs import log_path, read_log
 from tests.support.releases import RELEASES, released_formats
+from tests.system.upgrades import crashed_clusters
 from tests.system.upgrades.recorded_data import archive_path
 
 FULLY_RECORDED = [format for format in released_formats() if format >= 5]
-"""The logs of earlier formats have no results, and the tests create their data with the code of their releases."""
+"""The logs of earlier formats have no results, and their only recorded data is that of a crashed cluster."""
 ADVICE = "record it with the code of its release, as in tests/recorders/"
 ADDED_TO_RECORDS = {
     6: {
@@ -52,9 +53,10 @@ def test_released_format_has_recorded_data_directories_and_backups(format: int) 
     assert archive_path(released_formats()[format]).exists(), ADVICE
 
 
-def test_upgrade_tests_run_an_older_release_of_each_format() -> None:
+def test_each_older_release_has_a_recorded_crashed_cluster() -> None:
     older = {format for format, release in released_formats().items() if release != raftfs.__version__}
     assert older <= RELEASES.keys()
+    assert all(crashed_clusters.archive_path(format).exists() for format in RELEASES), ADVICE
 
 
 def recorded_envelopes(format: int, *, accepted: bool) -> Iterator[Envelope]:

@@ -1,7 +1,6 @@
 """A cluster of any released data format opens whole after a power cut, without an intermediate release."""
 
 import os
-import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
@@ -169,10 +168,13 @@ def test_nodes_without_any_space_ask_for_it_and_then_switch(cluster: LocalCluste
     with started_on_full_disks(cluster, recording, reserve_bytes=0):
         wait_until("the nodes", lambda: all(map(status_or_none, cluster.node_urls.values())))
         time.sleep(ELECTIONS_S)
-        for url in cluster.node_urls.values():
+        for node, url in cluster.node_urls.items():
             response = send(url, "GET", "/v1/files/unchanged/inline")
             assert response.status == 503
-            assert re.search("is full|free disk space in", response.json["detail"])
+            if active_format(cluster, node) is None:  # it cannot even open its data
+                assert "cannot start until there is free disk space" in cluster.log_tail(node)
+            else:
+                assert f"the disk of {node} is full" in response.json["detail"]
         for node in cluster.nodes:
             (cluster.data_dir(node) / "ballast").unlink()
         assert_all_reach_the_newest_format(cluster)
