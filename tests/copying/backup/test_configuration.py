@@ -30,10 +30,9 @@ async def back_up_protected_tree(client: AsyncClient, directory: Path) -> backup
 
 
 async def start_used_cluster(clusters) -> AsyncClient:
-    """Return a cluster without files, whose history rules out a complete restore."""
+    """Return a cluster with one file of the backup. Its other times rule out a complete restore."""
     client = await clusters.start("used")
-    await client.write("/logs/earlier", b"", parents=True)
-    await client.remove("/logs/earlier")
+    await client.write("/logs/f", b"", parents=True)
     return client
 
 
