@@ -56,7 +56,7 @@ class ConnectionLimiter:
             else:
                 self._waiters.remove(waiter)
             raise
-        deadline.exclude_queue_time(loop.time() - started_s)
+        deadline.exclude_time(loop.time() - started_s)
 
     def release(self) -> None:
         if self._waiters:

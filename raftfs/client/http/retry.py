@@ -24,11 +24,27 @@ class CallDeadline:
         self._idle_s = idle_s
         self.length_s = idle_s if total_s is None else total_s
         self.end_s = now_s + self.length_s
+        self._sent_bytes_max = 0  # the furthest offset in the body that an attempt has reached
 
     def record_progress(self, now_s: float) -> None:
         """Restart a transfer's inactivity timeout. A fixed deadline does not change."""
         if not self.is_fixed:
             self.end_s = max(self.end_s, now_s + self._idle_s)
+
+    def record_sending(self, sent_bytes: int, took_s: float, now_s: float) -> None:
+        """Account for the ``took_s`` in which an attempt has advanced to the offset ``sent_bytes`` of the body.
+
+        Only new bytes are progress, or a server that takes the same bytes and never stores them would keep the call
+        alive. The time for repeated bytes does not count either, because a retry must be able to catch up.
+        """
+        if sent_bytes > self._sent_bytes_max:
+            self.record_progress(now_s)
+        else:
+            self.exclude_time(took_s)
+
+    def record_attempt(self, sent_bytes: int) -> None:
+        """Record how far a failed attempt has come."""
+        self._sent_bytes_max = max(self._sent_bytes_max, sent_bytes)
 
     def extend_for_replication(self, now_s: float) -> None:
         """Extend the deadline, even a fixed one, because the server is transferring chunks between members."""
@@ -39,8 +55,8 @@ class CallDeadline:
         connections make progress; ``activity_s`` is when they last did."""
         return self.end_s if self.is_fixed else max(self.end_s, activity_s + self._idle_s)
 
-    def exclude_queue_time(self, time_s: float) -> None:
-        """Extend a transfer's deadline by the time that it waited for a connection."""
+    def exclude_time(self, time_s: float) -> None:
+        """Extend a transfer's deadline by time that does not count, such as its wait for a connection."""
         if not self.is_fixed:
             self.end_s += time_s
 
@@ -115,8 +131,8 @@ class RetryState:
 
     @property
     def is_exhausted(self) -> bool:
-        """True if the call must fail before its deadline. Progress extends a transfer's deadline, so a transfer that
-        keeps resending the same bytes is limited by the number of attempts instead."""
+        """True if the call must fail before its deadline. The time for resending bytes does not count against that, so
+        a transfer that keeps doing so is limited by the number of attempts."""
         stalled = self._stalled_failures >= limits.CLIENT_RESUMES_WITHOUT_PROGRESS_MAX
         # A certificate error is permanent unless the files were just renewed, so try each endpoint twice.
         untrusted = self._tls_failures >= 2 * self._endpoint_count

@@ -22,23 +22,28 @@ class IdleWatchdog:
         self._timeout = asyncio.timeout_at(None)
         self._is_active = False
         self._awaits_producer = False
+        self._started_s = 0.0
         self.last_progress_s = 0.0
 
     async def __aenter__(self) -> IdleWatchdog:
         await self._timeout.__aenter__()
         self._is_active = True
+        self._started_s = self._loop.time()
         # Starting an attempt is not progress; otherwise a transfer to servers that are down would never end.
-        self._reschedule(min(self._loop.time() + self._idle_s, self._deadline.end_s))
+        self._reschedule(min(self._started_s + self._idle_s, self._deadline.end_s))
         return self
 
     async def __aexit__(self, *exc: object) -> None:
         self._is_active = False
         await self._timeout.__aexit__(*exc)  # type: ignore[arg-type]
 
-    def record_progress(self) -> None:
-        now_s = self.last_progress_s = self._limiter.last_activity_s = self._loop.time()
+    def record_progress(self, sent_bytes: int) -> None:
+        """Record that the attempt has come as far as the offset ``sent_bytes`` of the body."""
+        now_s = self._loop.time()
+        took_s = now_s - max(self._started_s, self.last_progress_s)
+        self._deadline.record_sending(sent_bytes, took_s, now_s)
+        self.last_progress_s = self._limiter.last_activity_s = now_s
         self._awaits_producer = False
-        self._deadline.record_progress(now_s)
         self._reschedule(min(now_s + self._idle_s, self._deadline.end_s))
 
     def extend(self, until_s: float) -> None:
@@ -95,12 +100,12 @@ class BodySender:
                 self.is_complete = sent == self._body.size
                 self._body.on_progress(sent)
                 await wait_for_callbacks()
-                self._watchdog.record_progress()
+                self._watchdog.record_progress(sent)
                 yield chunk
-                self._watchdog.record_progress()
+                self._watchdog.record_progress(sent)
                 self._watchdog.pause_for_producer()
             self._check_length(sent, at_end=True)
-            self._watchdog.record_progress()
+            self._watchdog.record_progress(sent)
         except Exception as error:
             self.error = error
             raise

@@ -225,6 +225,7 @@ class Transport:
                 return result
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
+                deadline.record_attempt(failure.sent_bytes)
             except NoFreeConnection as error:
                 raise retries.final_error(AttemptFailure(error, NOT_SENT)) from None
             except Exception as error:  # the body's producer failed; an earlier attempt may have been applied

@@ -134,14 +134,25 @@ def test_progress_extends_a_transfer_deadline_but_not_a_fixed_one() -> None:
 
 def test_queue_time_does_not_count_against_a_transfer_deadline() -> None:
     fixed = CallDeadline(total_s=5, idle_s=30, now_s=100)
-    fixed.exclude_queue_time(4)
+    fixed.exclude_time(4)
     assert fixed.left_s(104) == 1
     assert fixed.connection_wait_deadline_s(104) == 105
     transfer = CallDeadline(total_s=None, idle_s=30, now_s=100)
     assert transfer.connection_wait_deadline_s(90) == 130
     assert transfer.connection_wait_deadline_s(120) == 150
-    transfer.exclude_queue_time(20)
+    transfer.exclude_time(20)
     assert transfer.left_s(120) == 30
+
+
+def test_only_new_bytes_restart_the_deadline_of_a_transfer() -> None:
+    deadline = CallDeadline(total_s=None, idle_s=30, now_s=100)
+    deadline.record_sending(1000, took_s=50, now_s=150)
+    deadline.record_attempt(1000)  # it fails 20 s later
+    assert deadline.left_s(170) == 10
+    deadline.record_sending(1000, took_s=50, now_s=220)
+    assert deadline.left_s(220) == 10, "repeating the bytes neither gains nor loses time"
+    deadline.record_sending(1001, took_s=1, now_s=221)
+    assert deadline.left_s(221) == 30
 
 
 def test_transfer_that_keeps_resending_the_same_bytes_gives_up() -> None:

@@ -5,10 +5,10 @@ offline (a copy, a composed file, upload parts sent without ``ack="all"``). Back
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence, Set
 from contextlib import suppress
 from itertools import islice
-from typing import Final
+from typing import Final, Protocol
 
 from raftfs import errors, limits
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
@@ -28,16 +28,42 @@ EVERYWHERE_POLL_S: Final = 0.005  # how often a write with ack=all checks whethe
 _FILE_CREATING_KINDS: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
 
+class StatusPolls(Protocol):
+    """The results of the leader's periodic requests for the members' status."""
+
+    def peers_that_missed_last_poll(self) -> Set[str]: ...
+    def unreachable_peers(self) -> Set[str]: ...
+
+
 class AckAllWaiter:
-    def __init__(self, context: ServiceContext, list_thread: DatabaseReaderThread, replicas: Replicas) -> None:
+    def __init__(
+        self, context: ServiceContext, list_thread: DatabaseReaderThread, replicas: Replicas, polls: StatusPolls
+    ) -> None:
         self._consensus, self._reader, self._replicas = context.consensus, context.reader, replicas
         self._me, self._workers = context.config.id, context.workers
         self._thread = list_thread
+        self._polls = polls
+
+    def silent_voters(self) -> set[str]:
+        """Return the voters that hang, as a frozen process does, whose connections stay open.
+
+        One sign alone is not enough: a member with a slow disk is late with its chunks but reports its status, and one
+        with a congested link misses polls but receives bytes. The first poll that succeeds clears a member.
+        """
+        peers = self._replicas.peers
+        suspects = self._consensus.configuration.voters & self._polls.peers_that_missed_last_poll()
+        if not suspects:
+            return set()
+        confirmed = peers.unresponsive_members() | self._polls.unreachable_peers()
+        return {name for name in suspects if name in confirmed and not peers.is_active(name)}
 
     def require_voters_reachable(self) -> None:
-        """Raise Unavailable, with the outcome "not_applied", if a voter is unreachable."""
-        peers, voters = self._consensus.status().peers, self._consensus.configuration.voters
-        if unreachable := [name for name in sorted(voters & peers.keys()) if not peers[name].connected]:
+        """Raise Unavailable, with the outcome "not_applied", if a voter is disconnected or silent."""
+        peers = self._consensus.status().peers
+        disconnected = {
+            name for name in self._consensus.configuration.voters & peers.keys() if not peers[name].connected
+        }
+        if unreachable := sorted(disconnected | self.silent_voters()):
             detail = f"ack=all requires every member, but {', '.join(unreachable)} cannot be reached"
             raise errors.Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
 

@@ -350,12 +350,12 @@ class PeerTable:
         return self._recent_bytes_per_s(member) < _SLOW_BYTES_PER_S
 
     def is_slow_and_active(self, member: str) -> bool:
-        return self._is_active(member) and self.is_slow(member)
+        return self.is_active(member) and self.is_slow(member)
 
     def slow_members(self) -> list[str]:
         return [*filter(self.is_slow, self.other_members())]
 
-    def _is_active(self, member: str) -> bool:
+    def is_active(self, member: str) -> bool:
         return self.is_recent_activity(self.last_activity_s([member]))
 
     def _recent_bytes_per_s(self, member: str) -> float:
@@ -378,11 +378,15 @@ class PeerTable:
 
     def skipped_by_reads(self) -> set[str]:
         """Return the members that are disconnected, were recently unresponsive, or have a much slower link."""
+        disconnected = {member for member in self.other_members() if not self._links.connected(member)}
+        return self.unresponsive_members() | self._outpaced_members() | disconnected
+
+    def unresponsive_members(self) -> set[str]:
+        """Return the members that are silent about a request for a chunk, or recently were."""
         for member, peer in self._records().items():
             if peer.pending_requests and self.is_silent(member, self._skip_allowance_s(member)):
                 self._pass_verdict(member, Verdict.UNRESPONSIVE, _SKIP_S, "it is silent")
-        disconnected = {member for member in self.other_members() if not self._links.connected(member)}
-        return self._members_with(Verdict.UNRESPONSIVE) | self._outpaced_members() | disconnected
+        return self._members_with(Verdict.UNRESPONSIVE)
 
     def _full_members(self) -> set[str]:
         full = self._members_with(Verdict.FULL)
@@ -549,7 +553,7 @@ class PeerTable:
         voters = self._get_configuration().voters
         members = [member for member in voters - {self._me} if self._links.connected(member)]
         backed_up = set(filter(self._is_backed_up, members))
-        if not any(map(self._is_active, backed_up)):
+        if not any(map(self.is_active, backed_up)):
             return False  # if no bytes move, let the write time out
         # The link to a member behind a relay is idle, but its chunks wait in the relay's queue.
         records = self._records()

@@ -73,7 +73,8 @@ class WriteQuorum:
         self, table: Placement, members: Configuration, me: str, digests: Iterable[bytes], goal: QuorumGoal = "enough"
     ) -> None:
         self.is_sharded = bool(table.slots)
-        self.allows_substitutes = self.is_sharded and goal != "holders"
+        self.needs_all = goal == "holders"
+        self.allows_substitutes = self.is_sharded and not self.needs_all
         build = _sharded_quorum if table.slots else _full_replication_quorum
         self._chunks = {digest: build(table, members, me, digest, goal) for digest in digests}
 

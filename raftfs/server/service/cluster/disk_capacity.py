@@ -187,6 +187,9 @@ class FullDiskPolicy:
     def unreachable_peers(self) -> set[str]:
         return {name for name, times in self._missed_polls.items() if times >= SPACE_SILENCES_MAX}
 
+    def peers_that_missed_last_poll(self) -> Set[str]:
+        return self._missed_polls.keys()
+
     def _peers_without_log(self) -> set[str]:
         """Return the peers that cannot store new log entries for a reason other than a full disk."""
         return self.unreachable_peers() | self._peers_needing_snapshot
