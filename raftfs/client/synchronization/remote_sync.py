@@ -19,6 +19,7 @@ from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.api.transfers.tree_upload import create_directories
+from raftfs.client.checksums import restated_checksums
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.responses import parse_model, read_response
@@ -258,7 +259,7 @@ class _RemoteSyncRun:
             else:
                 parts = [Slice(entry.path, 0, entry.size, at=self._revision)] if entry.size else []
                 transaction.compose(path, parts, **options)
-            if changes := self._inherited_metadata_removals(entry):
+            if changes := self._inherited_metadata_removals(entry) | restated_checksums(entry.metadata):
                 transaction.set_metadata(path, changes)
         try:
             await self._target_client._commit(transaction)
@@ -296,8 +297,10 @@ class _RemoteSyncRun:
             if not self._options.update:
                 raise
             return False
-        if changes := self._inherited_metadata_removals(entry):
-            await self._target_client.set_metadata(path, changes, if_match=written.revision)
+        if changes := self._inherited_metadata_removals(entry) | restated_checksums(entry.metadata, written.metadata):
+            transaction = Transaction()
+            transaction.set_metadata(path, changes, if_match=written.revision)
+            await self._target_client._commit(transaction)
         return True
 
     def _write_options(self, entry: TreeEntry) -> dict[str, Any]:

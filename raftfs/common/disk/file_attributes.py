@@ -42,7 +42,8 @@ distinguishes it from every mode that a client stores; a cluster before format 5
 
 S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
 """Metadata keys that the S3 gateway derives from a file's contents."""
-_CONTENT_KEYS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
+CHECKSUM_KEYS: Final = (*S3_SUMS, "md5chksum")  # the last one is rclone's
+_CONTENT_KEYS: Final = frozenset({MTIME, CTIME, *CHECKSUM_KEYS, "mm-source-mtime"})  # the last one is mc's
 _PACKED_KEYS: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value: "gid:0/mode:33188/mtime:1700000000"
 _PACKED_CONTENT_PREFIXES: Final = ("mtime:", "ctime:", "md5:")
 _SET_ID_BITS: Final = stat.S_ISUID | stat.S_ISGID

@@ -108,6 +108,12 @@ def first_failed_condition(
     def is_unmodified_since(date: datetime) -> bool:
         return modified_ms is not None and last_modified(modified_ms) <= date
 
+    def is_cached_version(date: datetime) -> bool:
+        if prefix:  # the source of an S3 copy, whose condition the state machine must decide alike
+            return is_unmodified_since(date)
+        # Only an equal date counts, as in nginx: a rename or restore can put an older file at the path.
+        return modified_ms is not None and last_modified(modified_ms) == date
+
     if (text := list_header(headers, prefix + "If-Match")) is not None:
         if not matches("If-Match", text):
             return "If-Match"
@@ -116,7 +122,7 @@ def first_failed_condition(
     if (text := list_header(headers, prefix + "If-None-Match")) is not None:
         if matches("If-None-Match", text):
             return "If-None-Match"
-    elif (date := date_in("If-Modified-Since")) is not None and is_unmodified_since(date):
+    elif (date := date_in("If-Modified-Since")) is not None and is_cached_version(date):
         return "If-Modified-Since"
     return None
 

@@ -16,6 +16,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
+from raftfs.client.checksums import restated_checksums
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.synchronization.tree_comparison import RemoteTree
@@ -311,6 +312,7 @@ class FileRestore:
                     parents=True,
                 )
                 changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
+                changes |= restated_checksums(item.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
             if self._keeps_authors:
@@ -346,8 +348,12 @@ class FileRestore:
                 metadata=item.metadata,
                 parents=True,
             )
-            if changes := undo_inherited(item.metadata, written.metadata):  # a replaced file keeps its owner and mode
-                await self._client.set_metadata(pair.path, changes, if_match=written.revision)
+            changes = undo_inherited(item.metadata, written.metadata)  # a replaced file keeps its owner and mode
+            changes |= restated_checksums(item.metadata, written.metadata)
+            if changes:
+                tx = Transaction()
+                tx.set_metadata(pair.path, changes, if_match=written.revision)
+                await self._client._commit(tx)
         except (AlreadyExists, PreconditionFailed) as error:
             raise _changed_during_restore(pair.path, error) from None
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
+from raftfs.client.checksums import restated_checksums
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.http.uploading.private_uploads import Renewer
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
@@ -298,7 +299,9 @@ class FailbackMerge:
         )
         if version_id not in (None, buckets.NULL_ID):  # null would replace the promoted cluster's null version
             txn.set_version_id(version_id)
-        if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):
+        changes = undo_inherited(new.metadata, {} if theirs is None else theirs.metadata)
+        changes |= restated_checksums(new.metadata)
+        if changes:
             txn.set_metadata(path, changes)
         written = (await self._commit(txn, new.author)).results[-1]
         renewer.stop()

@@ -151,7 +151,7 @@ READ_CONDITIONS: Final = (
         "If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry.", _ETAGS_SCHEMA
     ),
     Parameter("If-None-Match", "Proceed only if the entry has none of these ETags.", _ETAGS_SCHEMA),
-    Parameter("If-Modified-Since", "Proceed only if the entry was modified after this date."),
+    Parameter("If-Modified-Since", "Proceed only if the entry's `Last-Modified` is another date."),
     Parameter("If-Unmodified-Since", "Proceed only if the entry was not modified after this date."),
 )
 DIGEST: Final = Parameter(

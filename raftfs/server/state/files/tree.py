@@ -32,6 +32,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.attributes import is_modified_by_old_mount, metadata_after_write, without_stale_ctime
+from raftfs.server.state.files.checksums import changes_without_checksums, metadata_for_content
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
 from raftfs.server.state.files.version_id_source import VersionIdSource
@@ -156,7 +157,8 @@ class FileTree:
         """Store a new file version with the content id ``content``. ``resolved`` must come from ``check_commit``.
         The version takes over one reference to the content."""
         old, revision = resolved.present, self.meta.allocate_revision()
-        metadata = self.inherit_metadata(context, command.metadata, command.content_type, old)
+        given = self._given_metadata(context, command, content, old)
+        metadata = self.inherit_metadata(context, given, command.content_type, old)
         is_modified = old is not None and (command.in_place or is_modified_by_old_mount(metadata, old))
         record = self.new_record(
             context, command.path, revision, metadata, old if is_modified else None, public=command.public
@@ -175,6 +177,13 @@ class FileTree:
             new = new._replace(created_ms=command.imported.created_ms, modified_ms=command.imported.modified_ms)
         self.put_version(context, resolved, new, revision)
         return Result(resolved.write_result_code, revision, namespace.to_stat(command.path, new))
+
+    def _given_metadata(
+        self, context: CommandContext, command: CommitFile, content: int | None, old: VersionRow | None
+    ) -> dict[str, str]:
+        if self.meta.format < Since.CHECKSUMS_OF_CONTENT:
+            return command.metadata
+        return metadata_for_content(self.db, context, command, content, old)
 
     def new_record(
         self,
@@ -236,7 +245,8 @@ class FileTree:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
         meta, size = self.meta, command.size
         revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
-        attributes = command.metadata and self.inherit_metadata(context, command.metadata, content_type, None)
+        given = command.metadata and self._given_metadata(context, command, None, None)
+        attributes = given and self.inherit_metadata(context, given, content_type, None)
         content = self.create_content_from_command(command)
         version_id = self.version_ids.next_id(context, command.path, revision)
         public_at = namespace.path_digest(command.path) if command.public else b""
@@ -372,7 +382,10 @@ class FileTree:
         if command.if_match is not None:
             require_revision_matches(command.path, present, command.if_match)
         record = namespace.decode_record(present.metadata)
-        merged = {**record.metadata, **command.metadata}
+        changes = command.metadata
+        if self.meta.format >= Since.CHECKSUMS_OF_CONTENT and not present.is_directory:
+            changes = changes_without_checksums(context, changes)
+        merged = {**record.metadata, **changes}
         metadata = {key: value for key, value in merged.items() if value is not None}
         check_metadata(metadata, self.meta.rules)
         has_stale_mtime = self.has_stale_mtime(context, present)

@@ -91,7 +91,7 @@ def test_concurrent_appends_lose_no_line(place: SharedDirectory) -> None:
 @pytest.mark.parametrize("how", ["wb", "r+b"])
 def test_write_removes_outdated_s3_checksums(place: SharedDirectory, how: str) -> None:
     """Only the checksums for S3 clients are removed; all other metadata stays."""
-    place.fs.write(f"{place.path}/file", b"aaaa\n", metadata={"s3:sums": f"5 {32 * 'a'}", "colour": "red"})
+    place.fs.write(f"{place.path}/file", b"aaaa\n", metadata={"s3:sums": "5 etag", "colour": "red"})
     with (place.here / "file").open(how) as file:
         file.write(b"cccc\n")
     metadata = place.fs.stat(f"{place.path}/file").metadata
