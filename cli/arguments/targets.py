@@ -6,7 +6,7 @@ directory. Otherwise the single source gets the target's name. Missing parent di
 
 import os
 import stat
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,6 +16,7 @@ from raftfs.common.disk import remote_spellings, windows_paths
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
 from raftfs_cli.arguments import store_paths
 from raftfs_cli.selection import parse_location
+lazy from raftfs.client.copy_and_move import reject_shared_targets
 
 STDIO = "-"
 
@@ -56,7 +57,7 @@ def plan_uploads(
             if on_error is None or len(sources) == 1 or isinstance(error, IsADirectory) or not os.path.lexists(source):
                 raise
             on_error(source, error)
-    reject_duplicate_targets([upload.target for upload in uploads])
+    reject_shared_targets(_targets_with_contents(uploads, target))
     return uploads
 
 
@@ -69,13 +70,12 @@ def target_looks_like_source(sources: list[str], target: str) -> bool:
     return not same and any(os.path.isdir(source) == os.path.isdir(target) for source in local)
 
 
-def reject_duplicate_targets(targets: Iterable[object]) -> None:
-    """Raise InvalidRequest if two sources have the same target, as cp and mv do, to prevent an overwrite."""
-    seen = set()
-    for target in targets:
-        if target in seen:
-            raise InvalidRequest(f"two sources have the same destination {target}, so one would overwrite the other")
-        seen.add(target)
+def _targets_with_contents(uploads: list[PlannedUpload], directory: str) -> Iterator[str]:
+    """Yield the target of each upload. If several go into ``directory``, also yield those of a ``dir/.``'s entries."""
+    for upload in uploads:
+        yield upload.target
+        if len(uploads) > 1 and upload.target == directory:
+            yield from (paths.join(directory, name) for name in os.listdir(upload.source))
 
 
 def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> PlannedUpload:

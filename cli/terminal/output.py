@@ -296,6 +296,7 @@ _HINTS = {
     "put is_a_directory": "use -r to copy directories",
     "get is_a_directory": "use -r to copy directories",
     "cp is_a_directory": "use -r to copy directories",
+    "mv directory_not_empty": "merge with `raftfs cp -r`, or first delete the destination with `raftfs rm -r`",
     "rm is_a_directory": "use -r to delete it and its contents",
     "cat is_a_directory": "list it with `raftfs ls`, or download it with `raftfs get -r`",
     "bucket directory_not_empty": "use --force to delete it with its files and versions",

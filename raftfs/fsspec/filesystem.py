@@ -22,7 +22,7 @@ from fsspec.spec import make_instance
 from fsspec.utils import stringify_path, tokenize
 
 from raftfs import limits
-from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Transaction
+from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Transaction, copy_and_move
 from raftfs.client import environment as variables
 from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
@@ -55,7 +55,7 @@ from raftfs.errors import (
     NotFound,
     RangeNotSatisfiable,
 )
-from raftfs.fsspec import call_options, replacement, urls
+from raftfs.fsspec import call_options, urls
 from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, parking_at_exit, sync
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
@@ -757,22 +757,24 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             for source, _ in moves:
                 if await self._will_be_directory(source):
                     raise ValueError(f"mv moves all of {source}, so it cannot apply maxdepth: use copy and rm")
-        for source, target in moves:
-            await self._rename(source, target, **selected)
+        resolved = [await self._resolve_move(source, target) for source, target in dict.fromkeys(moves)]
+        copy_and_move.check_moves(resolved)
+        for source, target in resolved:
+            if source != target:
+                await self._replace("rename", source, target, **selected)
 
     async def _mv_file(self, path1: str, path2: str, **options: Any) -> None:
         """fsspec's version copies and removes, which deletes a file that is moved to its own path."""
         selected = call_options.select(options, call_options.MOVE)
         await self._replace("rename", self._strip_protocol(path1), self._strip_target(path2), **selected)
 
-    async def _rename(self, path1: str, path2: str, **options: Any) -> None:
+    async def _resolve_move(self, path1: str, path2: str) -> tuple[str, str]:
+        """Return the paths of a source before and after ``mv``."""
         source = self._strip_protocol(path1)
         target = self._strip_protocol(path2)
-        if source == target:
-            return
-        if urls.names_directory(path2) or await self._will_be_directory(target):
+        if source != target and (urls.names_directory(path2) or await self._will_be_directory(target)):
             target = paths.join(target, paths.split(source)[1])
-        await self._replace("rename", source, target, **options)
+        return source, target
 
     async def _will_be_directory(self, path: str) -> bool:
         return await self._pending_type(path) == "directory"
@@ -782,16 +784,18 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         running = RaftfsTransaction.current(self)
         if running is None:
             return await self._entry_type_or_none(path)
-        return (await replacement.find_pending(self._client, running.changes, self._strip_protocol(path))).type
+        return (await copy_and_move.find_pending(self._client, running.changes, self._strip_protocol(path))).type
 
-    async def _replace(self, call: replacement.Call, source: str, target: str, **options: Any) -> None:
+    async def _replace(self, call: copy_and_move.Call, source: str, target: str, **options: Any) -> None:
         self._require_writable()
         reject_write_before_removal(self, target)
         running = RaftfsTransaction.current(self)
         if running is None:
-            await replacement.apply(self._client, call, source, target, **options)
+            await copy_and_move.apply(self._client, call, source, target, **options)
         else:
-            await replacement.add(self._client, running.changes, call, source, target, **running.take_options(options))
+            await copy_and_move.add(
+                self._client, running.changes, call, source, target, **running.take_options(options)
+            )
 
     mv = parking_at_exit(sync_wrapper(_mv))
     rmdir = parking_at_exit(sync_wrapper(_rmdir))
@@ -901,7 +905,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
 
 def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Options, path: Any) -> Any:
-    """Strip the protocol, but reject the URL of another connection, whose path means a file in another cluster."""
+    """Strip the protocol, but reject the URL of another cluster, whose path means a file there."""
     for one in path if isinstance(path, list) else [path]:
         named = urls.host_of(stringify_path(one))
         if named and named not in (host, options.connection):

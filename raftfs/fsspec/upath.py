@@ -52,7 +52,12 @@ class RaftfsPath(UPath):
             urls.require_same_cluster(host, self.fs.client.options)
 
     def rename(self, target: Any, **options: Any) -> Self:
+        """As in pathlib, the same as ``replace``. UPath would move this path into an existing directory."""
         self._reject_other_connection(target)
+        if not options and str(target).startswith((urls.SCHEME, "/")):
+            return self.replace(target)
+        if isinstance(target, RaftfsPath) and target.is_absolute():
+            self._path_in_same_cluster(target)
         renamed: Self = super().rename(target, **options)
         return renamed
 
@@ -87,12 +92,19 @@ class RaftfsPath(UPath):
 
     def _copy_from(self, source: Any, *arguments: Any, **options: Any) -> None:
         _reject_copy_options(options)
-        # UPath compares only the URLs, and its ``move`` deletes the source after the copy.
         if isinstance(source, RaftfsPath) and self._shares_a_server_with(source):
-            source_path = paths.normalize(source.resolve().path)
-            if paths.is_inside(paths.normalize(self.resolve().path), source_path):
-                raise OSError(errno.EINVAL, f"cannot copy or move {source} onto or into itself", str(self))
+            _reject_copy_into_itself(source, self)
         super()._copy_from(source, *arguments, **options)
+
+    def move(self, target: Any, **options: Any) -> Any:
+        """Rename atomically within one filesystem. UPath would copy, and then also delete what was written since."""
+        _reject_copy_options(options)
+        if isinstance(target, str) and target.startswith(urls.SCHEME):
+            target = self.with_segments(target)
+        if isinstance(target, RaftfsPath) and target.fs == self.fs and not target.is_dir():
+            _reject_copy_into_itself(self, target)
+            return self.replace(target)
+        return super().move(target, **options)
 
     def move_into(self, target_dir: Any, **options: Any) -> Any:
         _reject_copy_options(options)
@@ -121,6 +133,12 @@ class RaftfsPath(UPath):
         except FileNotFoundError:
             if not missing_ok:
                 raise
+
+
+def _reject_copy_into_itself(source: RaftfsPath, target: RaftfsPath) -> None:
+    """UPath compares only the URLs, and its ``move`` deletes the source after the copy."""
+    if paths.is_inside(paths.normalize(target.resolve().path), paths.normalize(source.resolve().path)):
+        raise OSError(errno.EINVAL, f"cannot copy or move {source} onto or into itself", str(target))
 
 
 def _reject_copy_options(options: dict[str, Any]) -> None:

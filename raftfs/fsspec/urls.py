@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from fsspec.utils import stringify_path
+from yarl import URL
 
 from raftfs.client import connections, environment
 from raftfs.client.connections import Connection
@@ -61,9 +62,16 @@ def select_cluster(host: str, settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def require_same_cluster(host: str, options: Options) -> None:
-    """Raise ConfigError if ``host`` is the name of a connection to other servers than those in ``options``."""
+    """Raise ConfigError unless ``host`` names one of the servers in ``options``, directly or as a connection."""
     saved = _find_connection(host)
-    if saved is not None and set(resolve_endpoints(saved.endpoints)).isdisjoint(options.endpoints):
+    if saved is None:
+        own = {f"{url.host_subcomponent}:{url.port}" for url in map(URL, options.endpoints)}
+        if own.isdisjoint(with_ports(host).lower().split(",")):
+            raise ConfigError(
+                f"the URL specifies the server {host}, but this filesystem uses {', '.join(options.endpoints)}: use "
+                "fsspec.url_to_fs for another cluster, or raftfs:///PATH for this one"
+            )
+    elif set(resolve_endpoints(saved.endpoints)).isdisjoint(options.endpoints):
         raise ConfigError(
             f"the URL specifies the connection {host}, but this filesystem uses {', '.join(options.endpoints)}: "
             f"use fsspec.filesystem('raftfs', connection={host!r})"

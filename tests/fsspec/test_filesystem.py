@@ -175,7 +175,7 @@ def test_glob_takes_existing_directories_before_the_wildcard_literally(
     assert fs.glob(f"{folder}/x[1].csv") == [f"{folder}/x[1].csv"]
     assert fs.glob(f"{folder}/x[0-9].csv") == [f"{folder}/x1.csv"]
     assert len(fs.glob(f"{folder}/*")) == 6, "the file * does not hide the others"
-    for url in (f"raftfs://{folder}", f"raftfs://host:7400{folder}"):
+    for url in (f"raftfs://{folder}", fs.client.options.endpoints[0].replace("http", "raftfs") + folder):
         assert fs.glob(f"{url}/x[0-9].csv") == [f"{folder}/x1.csv"]
         assert len(fs.glob(f"{url}/*")) == 6
     fs.cp(f"{folder}/d [1]", f"{folder}/copy", recursive=True)
@@ -191,6 +191,20 @@ def test_invalid_path_is_reported_as_missing(fs: RaftfsFileSystem, folder: str) 
     for look in (fs.info, fs.ls):
         with pytest.raises(FileNotFoundError):
             look(wrong)
+
+
+def test_patterns_match_as_in_a_shell(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
+    for name in ("keep", "old", "7up"):
+        (tmp_path / name).write_text(name)
+    fs.put(f"{tmp_path}/[^o]*", f"{folder}/")
+    fs.put([f"{tmp_path}/[^[:digit:]k]*"], f"{folder}/sub/")
+    assert fs.find(folder) == [f"{folder}/7up", f"{folder}/keep", f"{folder}/sub/old"]
+    assert fs.glob(f"{folder}/[[:digit:]]*") == [f"{folder}/7up"]
+    assert fs.glob(f"{folder}/**/[^k7s]*", maxdepth=2) == [f"{folder}/sub/old"]
+    fs.rm(f"{folder}/*/", recursive=True)
+    assert fs.find(folder) == [f"{folder}/7up", f"{folder}/keep"]
+    fs.rm(f"{folder}/[^k]*")
+    assert fs.find(folder) == [f"{folder}/keep"]
 
 
 def test_mv_is_atomic_and_supports_files_directories_globs_and_lists(fs: RaftfsFileSystem, folder: str) -> None:

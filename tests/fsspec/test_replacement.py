@@ -1,11 +1,12 @@
-"""``mv`` and ``cp`` never delete the entries of a directory."""
+"""``mv`` and ``cp`` never delete the entries of a directory, and no call writes two sources to one path."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 import pytest
 from fsspec.asyn import sync
+from upath import UPath
 
 from raftfs import errors
 from raftfs.fsspec import RaftfsFileSystem
@@ -75,3 +76,36 @@ def test_transaction_replaces_a_directory_that_it_removes(fs: RaftfsFileSystem, 
 def test_mv_takes_path_objects(fs: RaftfsFileSystem, table: str) -> None:
     fs.mv(PurePosixPath(table, "day/old"), PurePosixPath(table, "moved"))
     assert fs.find(table) == [f"{table}/moved"]
+
+
+def test_several_sources_never_end_under_one_name(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
+    files = {f"{folder}/{day}/part": day.encode() for day in ("monday", "tuesday")}
+    fs.pipe(files)
+    stored = list(files)
+    local = [f"{tmp_path}/{day}/part" for day in ("monday", "tuesday")]
+    fs.get(stored, local)
+    done = f"{folder}/done/"
+    for call, sources, target in (
+        (fs.mv, f"{folder}/*/part", done),
+        (fs.mv, stored, done),
+        (fs.mv, stored, [f"{done}f", f"{done}f"]),
+        (fs.mv, stored, [stored[1], f"{done}f"]),
+        (fs.cp, stored, done),
+        (fs.cp, stored, [done, done]),
+        (fs.put, local, done),
+        (fs.get, stored, f"{tmp_path}/done/"),
+    ):
+        with pytest.raises(errors.InvalidRequest, match="would overwrite"):
+            call(sources, target)
+    assert fs.cat(fs.find(folder)) == files
+    assert not (tmp_path / "done").exists()
+
+
+def test_path_object_moves_by_renaming(fs: RaftfsFileSystem, folder: str, table: str) -> None:
+    top = UPath(f"raftfs://{folder}", endpoints=fs.client.options.endpoints[0])
+    with pytest.raises(errors.DirectoryNotEmpty):
+        (top / "staging/day").rename(top / "table/day")
+    written = fs.checksum(f"{folder}/staging/day/new")
+    assert (top / "staging/day").move(top / "table/next") == top / "table/next"
+    assert fs.find(folder) == [f"{table}/day/old", f"{table}/next/new"]
+    assert fs.checksum(f"{table}/next/new") == written, "a copy would have a new revision"

@@ -71,6 +71,9 @@ def test_two_clusters_are_never_confused(fs: RaftfsFileSystem, folder: str, save
         fs.mv(f"raftfs://prod{folder}/a", f"raftfs://vault{folder}/b")
     with pytest.raises(errors.ConfigError, match="but this filesystem uses"):
         fs.rm([f"raftfs://vault{folder}/a"])
+    for call in (fs.cat_file, fs.exists, fs.rm):
+        with pytest.raises(errors.ConfigError, match=r"the server \S+, but this filesystem uses"):
+            call(f"raftfs://127.0.0.1:1{folder}/a")
     assert fs.ls(folder, detail=False) == [f"{folder}/a"]
     with pytest.raises(errors.ConfigError, match="only one of them"):
         options_of("raftfs://prod/f", connection="vault")

@@ -4,20 +4,18 @@ from collections.abc import AsyncIterator
 
 from raftfs import limits
 from raftfs.client.api.exact_ranges import read_exactly
-from raftfs.errors import InvalidRequest, IsADirectory
+from raftfs.errors import InvalidRequest
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.models import Entry
 
 
 async def copy_between_clusters(
-    origin: AsyncClient, destination: AsyncClient, plan: list[tuple[str, str]], *, recursive: bool, replace: bool
+    origin: AsyncClient, destination: AsyncClient, plan: list[tuple[str, str]], *, replace: bool
 ) -> AsyncIterator[Entry]:
     """Copy each (source, target) pair as of one revision, with content types and metadata. Yield the targets."""
     revision = await origin.revision()
     entries = [await origin.stat(source, at=revision) for source, _ in plan]
     for entry in entries:
-        if entry.type == "directory" and not recursive:
-            raise IsADirectory(f"{entry.path} is a directory")
         if entry.type == "directory" and not replace:
             raise InvalidRequest("-n is not supported for copying a directory to another cluster")
 

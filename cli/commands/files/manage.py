@@ -3,13 +3,14 @@
 import re
 import sys
 from collections.abc import AsyncIterator, Callable
-from typing import Annotated, Any, Final
+from contextlib import suppress
+from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
 from raftfs.common import paths
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import InvalidRequest, IsADirectory, NotFound
+from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
@@ -17,7 +18,7 @@ from raftfs_cli.commands.files import transfer
 from raftfs_cli.commands.files.cross_cluster_copy import copy_between_clusters
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
-lazy from raftfs.client import AsyncClient, Slice
+lazy from raftfs.client import AsyncClient, Slice, copy_and_move
 lazy from raftfs.client.http.body import make_body, spool_to_seekable
 lazy from raftfs.models import Entry
 
@@ -25,7 +26,7 @@ SourcesAndTarget = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_store_path)
 ]
 _COMPOSE_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
-NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
+NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail instead of replacing a file.")]
 
 
 @connection.with_client_options
@@ -84,6 +85,8 @@ async def _expand_paths_to_delete(client: AsyncClient, words: list[str], *, recu
             if not force:
                 raise
             continue
+        if matches == [word]:
+            await _reject_file_with_slash(client, word)
         if matches != [word] and not recursive:
             for path in matches:
                 if await client.isdir(path):
@@ -92,21 +95,31 @@ async def _expand_paths_to_delete(client: AsyncClient, words: list[str], *, recu
     return found
 
 
+async def _reject_file_with_slash(client: AsyncClient, path: str) -> None:
+    if paths.has_trailing_slash(path):
+        entry = await client._stat_if_permitted(path)
+        if entry is not None and entry.type == "file":
+            raise NotADirectory(f"{path} ends with a slash, but is a file")
+
+
 @connection.with_client_options
 def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
     """Rename or move files and directories.
 
     As with Unix mv, SRC is moved into DST if DST is a directory or ends with a slash. Otherwise SRC is renamed to DST,
-    replacing any existing file. Missing parent directories are created. Each SRC is moved atomically.
+    replacing any existing file. A directory replaces only an empty directory. Missing parent directories are created.
+    Each SRC is moved atomically.
     """
 
     if not targets.are_all_in_store(arguments):
         raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
     stored = store_paths.strip_store_prefix(arguments)
 
-    async def move(client: AsyncClient) -> AsyncIterator[Entry]:
-        for source, target in await _plan_targets(client, client, stored):
-            yield await client.rename(source, target, replace=not no_replace, parents=True)
+    async def move(client: AsyncClient) -> AsyncIterator[Entry | str]:
+        moves = await _plan_targets(client, client, stored)
+        copy_and_move.check_moves(moves)
+        for source, target in moves:
+            yield await _rename_or_copy(client, "rename", source, target, no_replace=no_replace)
 
     _apply_and_print_changes(move, "moved to")
 
@@ -117,8 +130,9 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
 
     A copy within the store shares its data with the original, so it is fast and uses no additional space. SRC is copied
     into DST if DST is a directory or ends with a slash. Otherwise the copy is named DST, replacing any existing file.
-    Missing parent directories are created. Each SRC is copied atomically and can contain up to 100,000 entries. To copy
-    more, create DST and copy `SRC/.` into it.
+    A directory is merged into an existing directory of its name, which keeps its other files. Missing parent
+    directories are created. Each file, and each directory that is new, is copied atomically, and can contain up to
+    100,000 entries. To copy more, create DST and copy `SRC/.` into it.
 
     If only one side starts with `raftfs:`, the other side is local: `cp a.txt raftfs:/docs/` is equivalent to `put`,
     and `cp raftfs:/docs/a.txt .` to `get`. `cp prod:/a staging:/a` copies between two saved connections, through this
@@ -138,17 +152,18 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
 
     async def copy_to_other_cluster(client: AsyncClient) -> AsyncIterator[Entry]:
         async with type(client)(**connection.client_kwargs_for(target_cluster)) as other:
-            plan = await _plan_targets(client, other, stored, contents=True)
-            async for entry in copy_between_clusters(client, other, plan, recursive=recursive, replace=not no_replace):
+            copies = await _plan_copies(client, other, stored, recursive=recursive, no_replace=no_replace)
+            plan = [(one.source, one.target) for one in copies]
+            async for entry in copy_between_clusters(client, other, plan, replace=not no_replace):
                 yield entry
 
-    async def copy(client: AsyncClient) -> AsyncIterator[Entry]:
-        moves = await _plan_targets(client, client, stored, contents=True)
-        for source, _ in moves:
-            if not recursive and await is_store_directory(client, source):
-                raise IsADirectory(f"{source} is a directory")
-        for source, target in moves:
-            yield await client.copy(source, target, replace=not no_replace, parents=True)
+    async def copy(client: AsyncClient) -> AsyncIterator[Entry | str]:
+        for one in await _plan_copies(client, client, stored, recursive=recursive, no_replace=no_replace):
+            if [step.target for step in one.steps] == [one.target]:
+                yield await _rename_or_copy(client, "copy", one.source, one.target, no_replace=no_replace)
+            else:
+                await copy_and_move.merge(client, one.steps, replace_files=not no_replace)
+                yield await _entry_or_path(client, one.target)
 
     _apply_and_print_changes(copy if selection.is_selected(target_cluster) else copy_to_other_cluster, "created")
 
@@ -205,30 +220,51 @@ async def _plan_targets(
     plan = []
     for source in sources:
         if contents and (directory := targets.directory_of_slash_dot(source)) is not None:
-            plan += await _plan_directory_merge(
-                client, destination, paths.normalize(directory), paths.normalize(target)
-            )
+            if not await is_store_directory(client, directory):
+                await client.stat(directory)  # raises NotFound
+                raise NotADirectory(f"{directory} is not a directory")
+            plan.append((paths.normalize(directory), paths.normalize(target)))
         else:
+            await _reject_file_with_slash(client, source)
             plan.append((paths.normalize(source), targets.resolve_store_target(source, target, into=into)))
-    targets.reject_duplicate_targets(goal for _, goal in plan)
     return plan
 
 
-async def _plan_directory_merge(
-    client: AsyncClient, destination: AsyncClient, directory: str, target: str
-) -> list[tuple[str, str]]:
-    """Return the (source, target) pairs that merge a directory's entries into an existing directory, as cp does."""
-    entries = [entry async for entry in client.list(directory)]
-    if directory != paths.ROOT and not await is_store_directory(destination, target):
-        return [(directory, target)]
-    plan = []
-    for entry in entries:
-        goal = paths.join(target, entry.name)
-        if entry.type == "directory" and await is_store_directory(destination, goal):
-            plan += await _plan_directory_merge(client, destination, entry.path, goal)
-        else:
-            plan.append((entry.path, goal))
-    return plan
+class _PlannedCopy(NamedTuple):
+    source: str
+    target: str
+    steps: list[copy_and_move.Step]
+
+
+async def _plan_copies(
+    client: AsyncClient, destination: AsyncClient, arguments: list[str], *, recursive: bool, no_replace: bool
+) -> list[_PlannedCopy]:
+    """Return the copies that ``cp`` makes. Their conflicts are found before the first one is made."""
+    copies = []
+    for source, target in await _plan_targets(client, destination, arguments, contents=True):
+        entry = await client.stat(source)
+        if entry.type == "directory" and not recursive:
+            raise IsADirectory(f"{source} is a directory")
+        steps = await copy_and_move.plan_copy(client, destination, entry, target, replace_files=not no_replace)
+        copies.append(_PlannedCopy(source, target, steps))
+    copy_and_move.check_copies([step for one in copies for step in one.steps])
+    return copies
+
+
+async def _rename_or_copy(
+    client: AsyncClient, call: copy_and_move.Call, source: str, target: str, *, no_replace: bool
+) -> Entry | str:
+    if no_replace:
+        entry: Entry = await getattr(client, call)(source, target, parents=True)
+        return entry
+    return await copy_and_move.apply(client, call, source, target) or await _entry_or_path(client, target)
+
+
+async def _entry_or_path(client: AsyncClient, path: str) -> Entry | str:
+    """Return the entry of a completed change, for the output. That change has succeeded even if the lookup fails."""
+    with suppress(RaftfsError):
+        return await client.stat(path)
+    return path
 
 
 def _apply_and_print_changes(

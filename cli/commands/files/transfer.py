@@ -35,6 +35,7 @@ from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_met
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.omissions import Omissions
 lazy from raftfs.client.api.transfer import for_each, is_local_file_error
+lazy from raftfs.client.copy_and_move import reject_shared_targets
 lazy from raftfs.client.local.files import descriptor_for_path
 lazy from raftfs.models import Entry
 
@@ -276,7 +277,8 @@ def get(
                 if len(found) == 1:
                     raise
                 omissions.add(entry.path, error)
-        targets.reject_duplicate_targets(local for _, local in plan)
+        if len(plan) > 1:
+            await _reject_shared_local_targets(client, plan, destination, options)
         fetched = []
         with client._new_holds() as holds:
             holds.add_all([entry.path for entry, _ in plan], options.get("revision"))
@@ -289,6 +291,17 @@ def get(
         with open_progress_meter("fetched", quiet=quiet) as meter:
             fetched = connection.run_with_client(fetch)
         _print_transfer_summary(fetched, meter, quiet)
+
+
+async def _reject_shared_local_targets(
+    client: AsyncClient, plan: list[tuple[Entry, Path]], destination: Path, options: dict[str, Any]
+) -> None:
+    names = [local for _, local in plan]
+    for entry, local in plan:
+        if local == destination and entry.type == "directory":  # the entries of ``dir/.`` go beside the other sources
+            page = await client.list_page(entry.path, skip_pruned=True, **options)
+            names += [local / child.name async for child in page]
+    reject_shared_targets(names)
 
 
 async def _stat_source(client: AsyncClient, path: str, options: dict[str, Any]) -> Entry:

@@ -252,6 +252,36 @@ def test_cp_with_a_trailing_dot_copies_the_directory_contents(raftfs: Raftfs, ho
     assert raftfs("cp", "-r", f"{top}/site/b/.", f"{top}/c").code == exit_codes.CONFLICT
 
 
+def test_cp_merges_directories_and_mv_replaces_only_an_empty_one(raftfs: Raftfs, home: Path, top: str) -> None:
+    for content, path in (("today", "new/photos/a"), ("earlier", "archive/photos/a"), ("wedding", "archive/photos/b")):
+        (home / "f").write_text(content)
+        raftfs("put", "f", f"{top}/{path}")
+    operands = (f"{top}/new/photos", f"{top}/archive")
+    moved = raftfs("mv", *operands)
+    assert moved.code == exit_codes.CONFLICT
+    assert "merge with `raftfs cp -r`" in moved.err
+    assert raftfs("cp", "-rn", *operands).code == exit_codes.CONFLICT
+    assert raftfs("cat", f"{top}/archive/photos/*").out == "earlierwedding"
+    assert raftfs("cp", "-r", *operands) == CliResult(0, f"created {top}/archive/photos\n", "")
+    assert raftfs("cat", f"{top}/archive/photos/*").out == "todaywedding"
+    raftfs("rm", f"{top}/archive/photos/*")
+    assert raftfs("mv", *operands) == CliResult(0, f"moved to {top}/archive/photos\n", "")
+    assert raftfs("ls", "-r", top).out.split() == ["archive/", "archive/photos/", "archive/photos/a", "new/"]
+
+
+def test_contents_of_a_directory_share_no_target_with_another_source(raftfs: Raftfs, home: Path, top: str) -> None:
+    for directory in ("one", "two"):
+        (home / directory).mkdir()
+        (home / directory / "a").write_text(directory)
+    raftfs("put", "-r", "one", "two", top)
+    stored = (f"{top}/one/.", f"{top}/two/a")
+    for words in (("put", "one/.", "two/a", f"{top}/both"), ("cp", *stored, f"{top}/both"), ("get", *stored, "both")):
+        done = raftfs(*words, "-r")
+        assert (done.code, "the same destination" in done.err) == (exit_codes.USAGE, True), done
+    assert raftfs("ls", top).out.split() == ["one/", "two/"]
+    assert not (home / "both").exists()
+
+
 def test_mv_cp_and_rm_handle_files_and_directories(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     (home / "b.txt").write_text("b")
