@@ -14,6 +14,8 @@ from functools import cached_property
 import pytest
 
 from raftfs.common.protocol.routes import ROUTES
+from raftfs.compatibility.formats import Since
+from raftfs.compatibility.version_numbers import SERVED_FORMAT_MIN
 from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
 
@@ -321,6 +323,19 @@ def _are_old_server_errors(nodes: list[ast.expr | None]) -> bool:
     return all(node is not None and ast.unparse(node).removeprefix("errors.") in OLD_SERVER_ERRORS for node in nodes)
 
 
+OLD_FORMAT_READERS = (STATE_MACHINE, "raftfs/server/upgrade/", "raftfs/server/offline/")
+
+
+def only_stored_data_knows_old_formats(source: SourceFile) -> Iterator[str]:
+    """Every format in which a node serves requests has these features, so a check elsewhere is a dead fallback."""
+    if not source.is_in(*PRODUCT) or source.name.startswith(OLD_FORMAT_READERS) or "Since" not in source.text:
+        return
+    for node in source.nodes(ast.Attribute):
+        assert isinstance(node, ast.Attribute)
+        if _root_name(node) == "Since" and getattr(Since, node.attr) <= SERVED_FORMAT_MIN:
+            yield f"{source.name}:{node.lineno}: every served format has {node.attr}"
+
+
 def sessions_use_keepalive(source: SourceFile) -> Iterator[str]:
     """A NAT forgets an idle connection of aiohttp's own connector, which a session uses unless it is given another."""
     if not source.is_in(*PRODUCT) or "aiohttp" not in source.text:
@@ -344,6 +359,7 @@ RULES: tuple[Rule, ...] = (
     no_test_module_is_imported,
     directories_of_tests_mirror_the_packages,
     clients_have_no_fallbacks_for_old_servers,
+    only_stored_data_knows_old_formats,
     state_limits_come_from_the_format,
 )
 
@@ -403,6 +419,7 @@ def _handler(errors: str, body: str) -> str:
 
 
 VIOLATIONS = [
+    (only_stored_data_knows_old_formats, "raftfs/server/api/x.py", "has_packs = format >= Since.PACKS\n"),
     (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession()\n"),
     (sessions_use_keepalive, "cli/x.py", "aiohttp.ClientSession(connector=aiohttp.TCPConnector())\n"),
     (no_test_module_is_imported, "tests/x.py", "from tests.client.test_calls import write\n"),
@@ -453,6 +470,7 @@ VIOLATIONS = [
 ]
 
 VALID_EXAMPLES = [
+    (only_stored_data_knows_old_formats, "raftfs/server/state/x.py", "has_packs = format >= Since.PACKS\n"),
     (sessions_use_keepalive, "raftfs/x.py", "aiohttp.ClientSession(connector=KeepaliveConnector())\n"),
     (no_test_module_is_imported, "tests/x.py", "from aiohttp.test_utils import RawTestServer\n"),
     (directories_of_tests_mirror_the_packages, "tests/interfaces/s3/test_x.py", ""),

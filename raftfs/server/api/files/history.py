@@ -61,7 +61,6 @@ from raftfs.server.state.reads.history import (
     read_recent_deletions,
 )
 from raftfs.server.state.reads.housekeeping import read_cluster_settings
-from raftfs.server.state.rules import min_format_for_settings
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX
 
@@ -288,7 +287,6 @@ class HistoryRoutes(RouteGroup):
     )
     async def change_settings(self, request: Request, write: WriteOptions, body: models.SettingsPatch) -> Response:
         command = SetSettings(body.model_dump(exclude_unset=True))
-        self.service.proposer.require_data_format(min_format_for_settings(command.values))
         await self.service.proposer.write(command, write)
         return json_response(self.service.reader.run_query(read_cluster_settings))
 
