@@ -104,6 +104,28 @@ def test_trash_lists_deleted_entries_and_restores_them(browser: Browser, cluster
     browser.find(DELETED, "elsewhere.txt")
 
 
+def test_undo_of_a_restore_asks_before_it_deletes_new_files(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    for data in (b"older", b"newer"):
+        client.write("/twice/team/plan", data, parents=True)
+        client.remove("/twice/team", recursive=True)
+    log_in(browser, cluster, "/twice")
+    browser.click("#about")
+    browser.click("#panel a", "Deleted items")
+    browser.click('[aria-label="Select all"]')
+    browser.click("main .main", "Restore 2 items")
+    browser.click("dialog[open] button", "Cancel")  # the older folder finds its path taken
+    browser.find(".notice", "Restored")
+    assert client.read("/twice/team/plan") == b"newer"
+
+    client.write("/twice/team/added", b"by another")
+    browser.click(".notice button", "Undo")
+    browser.click("dialog[open] button", "Keep folder")
+    browser.wait_gone("dialog[open]")
+    assert client.read("/twice/team/added") == b"by another"
+
+
 @pytest.mark.deep
 def test_undo_reverts_one_step_at_a_time(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The second Ctrl+Z undoes the preceding step, not the first undo."""

@@ -92,7 +92,11 @@ async function showChanges(selection, mine, rows = [], until = undefined) {
     if (mine !== generation) return;
     [rows, until] = [[...rows, ...changeRows(page.events)], page.next];
   } while (until !== null && rows.length < wanted);
-  if (!rows.length) return listing.replaceChildren(emptyState("history", "No changes", `${selection.author} has changed nothing since that time.`));
+  if (!rows.length) {
+    const {left} = await runUndo({...selection, dry_run: true}); // it reports the author's shares and lifecycle rules
+    if (mine !== generation) return;
+    return listing.replaceChildren(emptyState("history", "No changes", `${selection.author} has changed no files since that time.`), ...leftTable(left));
+  }
   listing.replaceChildren(make("div", {class: "fields undo-actions"},
     actionButton("Undo these changes…", {}, () => askToUndo(selection, `Undo the changes by ${selection.author}?`))),
   table(["Path", "Change", "Time"], rows),

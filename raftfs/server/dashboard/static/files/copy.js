@@ -6,7 +6,7 @@ import {formatItemCount} from "../common/format.js";
 import {notifyDone, tryOrNotify} from "../common/notifications.js";
 import {join, parent, pathWithSuffix} from "../api/paths.js";
 import {restore} from "../history/restore.js";
-import {findAffected} from "../history/restore_conflicts.js";
+import {mayDeleteDirectory} from "../history/restore_conflicts.js";
 import {outermost, removeOperation, transact} from "../api/transactions.js";
 
 const CONCURRENCY = 4;
@@ -43,18 +43,11 @@ function askAboutConflicts(conflicts, entries, directory) {
     [["both", "Keep both"], ...canReplace ? [["replace", "Replace"]] : [], ["", "Skip"]]);
 }
 
-/** Return true if a copied directory is unchanged, or if the user wants to delete it anyway. */
-async function mayDeleteDirectory({path, name, revision}) {
-  if (!(await findAffected(path, [revision])).paths.length) return true;
-  return await askChoice(`Delete ${name}?`, "This folder may contain files that were added or changed after it was copied.",
-    [["", "Keep folder"], ["delete", "Delete"]]) === "delete";
-}
-
 async function undoCopies(created, replaced) {
   for (const {path, type, revision} of replaced) await restore({path, type, at: revision - 1}, {known: [revision], isUndo: true});
   await tryOrNotify("Could not undo the copy", async () => {
     const toDelete = [];
-    for (const copy of created) if (copy.type === "file" || await mayDeleteDirectory(copy)) toDelete.push(copy);
+    for (const copy of created) if (copy.type === "file" || await mayDeleteDirectory(copy, [copy.revision], "copied")) toDelete.push(copy);
     if (toDelete.length) await transact(toDelete.map(removeOperation));
   });
 }

@@ -3,9 +3,9 @@
 import {encodePath, ApiError, getJson, request} from "../api/client.js";
 import {statEntry} from "../files/listing.js";
 import {tryOrNotify, notify, notifyDone} from "../common/notifications.js";
-import {baseName, join, pathWithSuffix} from "../api/paths.js";
+import {baseName, isInside, join, pathWithSuffix} from "../api/paths.js";
 import {getRetained} from "./pruned_entries.js";
-import {resolveRestoreConflict} from "./restore_conflicts.js";
+import {mayDeleteDirectory, resolveRestoreConflict} from "./restore_conflicts.js";
 import {outermost, removeOperation, transact} from "../api/transactions.js";
 
 const CONCURRENCY = 4;
@@ -13,11 +13,13 @@ const DAY_S = 86400;
 
 const undelete = params => request("POST", "v1/undelete", {json: params});
 
-/** Restore an entry and any missing parents. Return the entry, or null if the path is taken. */
+/** Restore an entry and any missing parents. Return the entry, or null if the path is taken. Its `restoredAt` is the
+ *  revision of the restore, or 0 if that took several requests. */
 async function undeleteIfAbsent(params) {
   let rejection; // it says whether the history was pruned for space
   try {
-    return await (await undelete({...params, parents: true})).json();
+    const response = await undelete({...params, parents: true});
+    return {...await response.json(), restoredAt: Number(response.headers.get("Raftfs-Revision"))};
   } catch (error) {
     if (error.code === "already_exists") return null;
     if (error.code !== "pruned" || params.revision === undefined) throw error;
@@ -30,7 +32,7 @@ async function undeleteIfAbsent(params) {
     throw error.code === "pruned" ? rejection : error;
   }
   if (missing.length) notify(`Not restored, because the history no longer has that version: ${missing.join(", ")}`, {bad: true});
-  return statEntry(to);
+  return {...await statEntry(to), restoredAt: 0};
 }
 
 /** Restore a directory entry by entry, and add those that were pruned to `missing`. Return false if `to` is taken. */
@@ -61,9 +63,23 @@ async function undeleteRetained(from, to, revision, missing) {
   return true;
 }
 
+/** Delete restored entries again. Ask before deleting a directory that has changed since. */
+async function undoRestore(entries) {
+  const toDelete = [];
+  for (const entry of outermost(entries)) {
+    if (entry.type === "directory") {
+      const inside = entries.filter(({path}) => isInside(path, entry.path));
+      const last = Math.max(...inside.map(({restoredAt}) => restoredAt));
+      if (!await mayDeleteDirectory(entry, last ? [last] : [], "restored")) continue;
+    }
+    toDelete.push(entry);
+  }
+  if (toDelete.length) await transact(toDelete.map(removeOperation));
+}
+
 /** Report restored entries. An undo (`isUndo`) cannot itself be undone, which would only delete them again. */
 function notifyRestored(entries, isUndo) {
-  const undo = () => tryOrNotify("Could not undo the restore", () => transact(outermost(entries).map(removeOperation)));
+  const undo = () => tryOrNotify("Could not undo the restore", () => undoRestore(entries));
   if (entries.length) notifyDone("Restored", entries[0].path, isUndo ? undefined : undo, entries.length);
 }
 
@@ -161,7 +177,9 @@ async function restoreEach(entries, revisionOf, isUndo) {
     }
   }
   for (let left = entries; left.length;) { // restore a directory before the entries deleted from it earlier
-    const next = outermost(left), waiting = [...next];
+    // Of several entries with the same path, the first one gets it.
+    const firstByPath = new Map(left.toReversed().map(entry => [entry.path, entry]));
+    const next = outermost(left.filter(entry => firstByPath.get(entry.path) === entry)), waiting = [...next];
     left = left.filter(entry => !next.includes(entry));
     await Promise.all(Array.from({length: CONCURRENCY}, () => work(waiting)));
   }

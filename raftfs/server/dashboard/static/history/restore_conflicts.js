@@ -1,8 +1,9 @@
-// Asks for confirmation before a restore replaces an existing file or directory.
+// Asks for confirmation before a restore replaces an existing file or directory, or an undo deletes a directory.
 //
 // The comparison is repeated after the user responds, because others may have added files. If either side exceeds one
 // page of /v1/export, nothing is compared and every existing entry counts as deleted or changed.
 
+import {askChoice} from "../common/choice_dialog.js";
 import {showDialog} from "../common/dialogs.js";
 import {make} from "../common/dom.js";
 import {formatItemCount} from "../common/format.js";
@@ -20,7 +21,7 @@ const contentKey = entry => JSON.stringify([entry.path, entry.type, entry.chunks
 
 /** Return the `paths` of the current entries that did not exist at any of these revisions, or of all entries if there
  *  are too many to compare. `more` is true if the list is truncated. */
-export async function findAffected(path, revisions) {
+async function findAffected(path, revisions) {
   const [now, ...then] = await Promise.all([undefined, ...revisions].map(revision => exportTree(path, revision)));
   const comparable = ![now, ...then].some(page => page.next);
   const earlier = new Set(comparable ? then.flatMap(page => page.entries.map(contentKey)) : []);
@@ -30,6 +31,14 @@ export async function findAffected(path, revisions) {
     paths: now.entries.filter(entry => !earlier.has(contentKey(entry))).map(entry => entry.path),
     more: now.next !== null && top.type === "directory",
   };
+}
+
+/** Return true if a directory is as it was at these revisions, when it was "copied" or "restored" (`verb`), or if the
+ *  user wants to delete it anyway. */
+export async function mayDeleteDirectory({path, name}, revisions, verb) {
+  if (!(await findAffected(path, revisions)).paths.length) return true;
+  return await askChoice(`Delete ${name}?`, `This folder may contain files that were added or changed after it was ${verb}.`,
+    [["", "Keep folder"], ["delete", "Delete"]]) === "delete";
 }
 
 /** Each question gets its own dialog, so that a response can never apply to another question. */
