@@ -135,9 +135,34 @@ class UndoDecider:
         state = self.state(path, event.since)
         if state.has_same_data(file) or (state.is_pruned and path != file.path):
             return _Origin(state, event)
-        # An undo moves a file by removing it and restoring a copy, in one transaction.
-        state_of_removed = self._files_ended_by(event.revision).get((file.version.content, file.version.size))
-        return None if state_of_removed is None else _Origin(state_of_removed, event)
+        # An undo moves a file by removing it and restoring a copy, in one transaction unless a page ends in between.
+        removed = self._files_ended_by(event.revision).get((file.version.content, file.version.size))
+        if removed is not None:
+            return _Origin(removed, event)
+        if any(change.kind == "restored" and change.path == file.path for change in event.changes):
+            return self._find_removal_of_original(file, state)
+        return None
+
+    def _find_removal_of_original(self, copy: PathState, state: PathState) -> _Origin | None:
+        """Return where the author removed the original of a restored ``copy``, if that had been moved to another path.
+        ``state``: that of the copy's path before the restore."""
+        lookups_max = self.lookups + UNDO_STREAK_CHANGES_MAX
+        while not state.has_same_data(copy):
+            if state.since <= self.oldest or self.lookups > lookups_max:
+                return None
+            state = self.state(copy.path, last_revision_before_command(self._db, state.since))
+        while self.oldest < state.until < copy.since and self.lookups <= lookups_max:
+            event = self._load_event(state.until)
+            path = state.path
+            for change in event.changes:
+                if change.kind == "renamed" and change.source and paths.is_inside(path, change.source):
+                    path = change.path + path.removeprefix(change.source)
+            later = self.state(path, event.revision)
+            if not later.has_same_data(copy):
+                is_moved = state.path != copy.path and self._is_own(state.until)
+                return _Origin(state, event) if is_moved else None
+            state = later
+        return None
 
     def _find_files_ended_by(self, revision: int) -> dict[tuple[int | None, int], PathState]:
         """Return the files that a transaction has removed or overwritten by their paths, by their content and size."""

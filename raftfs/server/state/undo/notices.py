@@ -5,9 +5,11 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 
 from raftfs.common import buckets, paths
+from raftfs.server.state.access.shares import is_share_active, shares_of_token
 from raftfs.server.state.lifecycle.purges import list_purges
 from raftfs.server.state.lifecycle.table import AuthoredRule, list_authored_rules
 from raftfs.server.state.queries.events import Event
+from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables.authorship import LIFECYCLE, is_delayed
 from raftfs.server.state.undo.changes import Selection, author_id, has_changes
 from raftfs.server.state.undo.decisions import UndoStep
@@ -91,3 +93,15 @@ def find_deletions_by_rules(db: sqlite3.Connection, selection: Selection) -> Ite
             f"`raftfs changes {unknown.author} --since {selection.since}`, and undo that author if necessary"
         )
         yield UndoStep(paths.ROOT, "skipped", detail)
+
+
+def find_new_shares(db: sqlite3.Connection, selection: Selection) -> Iterator[UndoStep]:
+    """Yield a notice for each active share that the author's token has created since the start of the range."""
+    query = "SELECT time_ms FROM event WHERE revision <= ? ORDER BY revision DESC LIMIT 1"
+    (start_ms,) = db.execute(query, (selection.since,)).fetchone() or (0,)
+    meta = load_meta(db)
+    for share in shares_of_token(db, selection.author, meta.format):
+        if share.created_ms >= start_ms and is_share_active(db, share, meta.clock_ms):
+            command = shlex.join(["raftfs", "share", "delete", share.path])
+            detail = f"the author has shared it, which an undo leaves as it is: revoke that with `{command}`"
+            yield UndoStep(share.path, "skipped", detail)

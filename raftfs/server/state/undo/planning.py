@@ -25,7 +25,12 @@ from raftfs.server.state.undo.changes import (
     scan_events,
 )
 from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
-from raftfs.server.state.undo.notices import find_active_rules, find_deletions_by_rules, find_reconfigured_buckets
+from raftfs.server.state.undo.notices import (
+    find_active_rules,
+    find_deletions_by_rules,
+    find_new_shares,
+    find_reconfigured_buckets,
+)
 from raftfs.server.state.undo.path_states import state_at, walk_names
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.REVISIONS_MAX)]
@@ -77,6 +82,7 @@ def plan_undo(db: sqlite3.Connection, selection: Selection, current: int, cursor
     notices = [*planner.notices, *find_active_rules(db, selection, page.steps, is_last_page=page.next is None)]
     if page.next is None:
         notices += find_deletions_by_rules(db, selection)
+        notices += find_new_shares(db, selection)
     return page._replace(notices=notices)
 
 

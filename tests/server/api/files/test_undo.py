@@ -193,6 +193,20 @@ async def test_undo_after_its_reversal_keeps_the_files_of_a_renamed_directory(si
     assert await contents_below(admin, "/docs2") == {b"/docs/g", b"/docs/h"}
 
 
+async def test_reversal_keeps_the_files_that_an_undo_moved_back_in_several_pages(site: Site) -> None:
+    _, admin, thief, other = site
+    async with other.transaction() as txn:
+        for number in range(limits.UNDO_PAGE_PATHS_MAX):
+            txn.write(f"/docs/{number}", b"x", parents=True)
+    since = await admin.revision()
+    await thief.rename("/docs", "/new/docs", parents=True)
+    first = await admin.history.undo("thief", since=since)
+    await other.write("/new", b"in the way")
+    before = await read_tree(admin)
+    await admin.history.undo("root:root", since=first.started, until=first.revision)
+    assert await read_tree(admin) == before
+
+
 @with_seeds
 async def test_no_sequence_of_undos_deletes_files_that_were_only_renamed(site: Site, seeds: range) -> None:
     _, admin, thief, other = site
@@ -215,6 +229,16 @@ async def test_no_sequence_of_undos_deletes_files_that_were_only_renamed(site: S
             assert await contents_below(admin, top) == written, seed
         for snapshot in await admin.snapshots.list():
             await admin.snapshots.delete(snapshot.name)
+
+
+async def test_a_share_of_the_author_is_reported_until_it_is_revoked(site: Site) -> None:
+    _, admin, thief, other = site
+    since = await write_all(other, "/leaked/x", "/wanted/x")
+    await other.shares.create("/wanted", public=True)
+    await thief.shares.create("/leaked", public=True)
+    assert results(await admin.history.undo("thief", since=since)) == {"/leaked": "skipped"}
+    await admin.shares.delete("/leaked")
+    assert results(await admin.history.undo("thief", since=since)) == {}
 
 
 async def test_full_disks_allow_an_undo_until_half_of_the_reserve_is_used(site: Site) -> None:
