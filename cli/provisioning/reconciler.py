@@ -146,7 +146,7 @@ class Reconciler:
                 return
         if not wanted and await self._client.admin.retention.show(spec.path) is not None:
             raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
-        status = "Enabled" if wanted else "Suspended"
+        status: buckets.VersioningStatus = "Enabled" if wanted else "Suspended"
         write = partial(self._client.buckets.set, spec.path, versioning=status)
         await self._change("enable versioning" if wanted else "suspend versioning", write)
 

@@ -42,7 +42,7 @@ async def check_certificates(
     requests = {url: Request("GET", "/metrics") for url in set(client.options.endpoints) - members - reported}
     # With the system's CAs, the token could go to a third party that publishes the gateway, such as a CDN.
     if client.options.ca is not None:
-        responding = [probe.url for probe in diagnosis.probes if probe.status is not None]
+        responding = [probe.url for probe in diagnosis.probes if probe.serves_requests]
         for url in await asyncio.gather(*(_fetch_s3_url(connect, member) for member in responding)):
             if url is not None and url.startswith("https://"):
                 requests[url] = Request("GET", "/", query={"metrics": ""})

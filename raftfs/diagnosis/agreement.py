@@ -18,6 +18,7 @@ _STATE_MISMATCH: Final = ProblemTemplate(
 _BOOTSTRAPPING: Final = ProblemTemplate(
     "critical", "format", "start every member: all members must be running at least once to bootstrap a new cluster"
 )
+_NOT_SERVING: Final = ProblemTemplate("critical", "format", "follow the advice in the message above")
 _OLD_DATA_FORMAT: Final = ProblemTemplate(
     "warning", "format", "finish the upgrade: install the same release on every member"
 )
@@ -58,6 +59,8 @@ def find_data_format_problems(best: ClusterStatus) -> Iterator[HealthProblem]:
         yield _BOOTSTRAPPING.make_problem(
             "cluster", "the cluster is still bootstrapping: not all members have connected yet"
         )
+    elif best.format_wait is not None:
+        yield _NOT_SERVING.make_problem("cluster" if best.node is None else best.node.id, best.format_wait)
     elif best.format < (newest := max(formats.max for formats in understood)):
         outdated = [member.id for member in best.members if member.formats is None or member.formats.max < newest]
         held_by = (

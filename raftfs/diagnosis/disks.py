@@ -36,6 +36,9 @@ _WRITES_FAIL: Final = ProblemTemplate(
 
 async def add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosis:
     """Add what uses the disks, and replace the general advice for a full disk with that for its largest uses."""
+    responding = [probe for probe in found.probes if probe.status is not None]
+    if responding and not any(probe.serves_requests for probe in responding):
+        return replace(found, usage_unknown="the usage of the disks is unknown until the cluster serves requests")
     try:
         usage = await queries.disk_usage()
     except RaftfsError as error:

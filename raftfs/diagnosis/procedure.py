@@ -100,7 +100,8 @@ async def _diagnose_once(queries: ClusterQueries, extra: Sequence[HealthProblem]
     endpoints = await find_unresponsive_endpoints(queries)
     findings = [*extra, *endpoints]
     failed_checks = list[HealthProblem]()
-    if first.quorum:
+    can_read = first.quorum and first.format_wait is None
+    if can_read:
         with record_failure(failed_checks, "cluster", "replication to standby clusters"):
             findings += await find_stopped_replication(queries)
         with record_failure(failed_checks, "cluster", "the lifecycle rules"):
@@ -111,7 +112,7 @@ async def _diagnose_once(queries: ClusterQueries, extra: Sequence[HealthProblem]
             findings += await find_bucket_problems(queries)
             findings += await find_orphaned_policies(queries)
     findings += find_problems(first, probes)
-    findings += await find_sign_in_problems(queries, probes, failed_checks, has_quorum=first.quorum)
+    findings += await find_sign_in_problems(queries, probes, failed_checks, can_read=can_read)
     if not any(finding.about in _OUTAGE_KINDS for finding in findings):
         findings += failed_checks
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"

@@ -46,6 +46,11 @@ class MemberProbe:
         return None if self.status is None else self.status.node
 
     @property
+    def serves_requests(self) -> bool:
+        """False for a member that does not respond, or that only reports its status until the format is switched."""
+        return self.status is not None and self.status.format_wait is None
+
+    @property
     def clock_offset_bounds_ms(self) -> tuple[float, float] | None:
         """The minimum and maximum by which the member's clock can be ahead of the local clock, given the latency."""
         if self.report is None:

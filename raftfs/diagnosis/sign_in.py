@@ -20,7 +20,7 @@ _UNUSED_BINDING: Final = ProblemTemplate(
 
 
 async def find_sign_in_problems(
-    queries: ClusterQueries, probes: list[MemberProbe], failed_checks: list[HealthProblem], *, has_quorum: bool
+    queries: ClusterQueries, probes: list[MemberProbe], failed_checks: list[HealthProblem], *, can_read: bool
 ) -> list[HealthProblem]:
     findings, configured = list[HealthProblem](), dict[str, ProviderList]()
 
@@ -36,7 +36,7 @@ async def find_sign_in_problems(
             found = configured[probe.id] = await queries.get_at(probe.url, "/v1/providers", ProviderList)
             await asyncio.gather(*(check_provider(probe, one.name) for one in found.providers))
 
-    await asyncio.gather(*(check_member(probe) for probe in probes if probe.status is not None))
+    await asyncio.gather(*(check_member(probe) for probe in probes if probe.serves_requests))
     if not configured:
         return []
     if different := sorted(name for name, found in configured.items() if found != configured[min(configured)]):
@@ -44,7 +44,7 @@ async def find_sign_in_problems(
         findings.append(_PROVIDER_MISMATCH.make_problem("cluster", what))
     known = {one.name for found in configured.values() for one in found.providers}
     with record_failure(failed_checks, "cluster", "the bindings"):
-        for one in await queries.bindings() if has_quorum else ():
+        for one in await queries.bindings() if can_read else ():
             if one.provider not in known:
                 what = f"the binding {one.name} has no effect, because no node has the provider {one.provider}"
                 findings.append(_UNUSED_BINDING.make_problem("cluster", what))

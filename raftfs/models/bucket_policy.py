@@ -135,8 +135,7 @@ def parse_rules(document: str, bucket: str) -> list[Rule]:
 
 
 def supported_access(document: str | None, bucket: str) -> AnonymousAccess:
-    """Like ``parse_policy``, for a policy as the nodes return it. Up to release 0.6.0, they append statements
-    for other public shares. Those need not be supported, and are then skipped. They allow no writes."""
+    """Like ``parse_policy``, for a stored policy. Statements that this release does not support are skipped."""
     rules = []
     for statement in _statements_of(document):
         with suppress(MalformedPolicy, UnsupportedPolicy):

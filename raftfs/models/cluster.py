@@ -302,6 +302,12 @@ class ClusterStatus(_Response):
     witness: WitnessReport | None = None
     readers: list[ReaderReport] = []
 
+    @property
+    def format_wait(self) -> str | None:
+        """Why the responding node serves no requests in its present data format; None if it does."""
+        checks = [] if self.node is None else self.node.checks
+        return next((check.text for check in checks if check.name == "format" and not check.ok), None)
+
 
 class NewLeader(_Response):
     """The leader after a leadership transfer, as far as the previous leader knows."""

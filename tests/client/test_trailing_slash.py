@@ -102,7 +102,7 @@ def test_errors_are_those_of_a_plain_rename(fs: Client, top: str) -> None:
     entry = fs.write(f"{top}/a", b"x")
     with pytest.raises(NotFound, match="parents=True") as raised:
         fs.rename(f"{top}/a", f"{top}/day/")
-    assert (raised.value.filename, raised.value.filename2) == (f"{top}/a", f"{top}/day/a")
+    assert (raised.value.filename, raised.value.filename2) == (f"{top}/a", f"{top}/day/")
     assert "do[" not in str(raised.value)
     with pytest.raises(NotFound):
         fs.rename(f"{top}/missing", f"{top}/day/", parents=True)

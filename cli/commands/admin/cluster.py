@@ -449,6 +449,7 @@ def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
         *(f"{m.id} is fetching a state snapshot: {m.state_transfer}" for m in found.members if m.state_transfer),
         *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
         *(one.text for one in (found.node.checks if found.node else ()) if one.name == "members" and not one.ok),
+        *([found.format_wait] if found.format_wait else []),
         *(
             f"{m.id} has a state database that differs from that of the responding node"
             for m in found.members

@@ -63,8 +63,8 @@ def doctor(
 
 async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Diagnosis, TransferCheck, list[str]]:
     found, transfers = await diagnose_with_transfers(client, local)
-    has_quorum = any(probe.status is not None and probe.status.quorum for probe in found.probes)
-    return found, transfers, await _list_not_replicated(client) if has_quorum else []
+    can_read = any(probe.serves_requests and probe.status is not None and probe.status.quorum for probe in found.probes)
+    return found, transfers, await _list_not_replicated(client) if can_read else []
 
 
 async def _list_not_replicated(client: AsyncClient) -> list[str]:

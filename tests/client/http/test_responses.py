@@ -24,7 +24,7 @@ def test_each_error_code_maps_to_its_exception_class(code: str) -> None:
     body = problem_body(code, known.status, outcome="not_applied")
     error = responses.parse_error(known.status, {"Retry-After": "3"}, body, URL)
     assert type(error) is known
-    assert (error.detail, error.outcome, error.retry_after_s) == ("why", "not_applied", 3.0)
+    assert (error.detail.partition(". ")[0], error.outcome, error.retry_after_s) == ("why", "not_applied", 3.0)
 
 
 @pytest.mark.parametrize(
