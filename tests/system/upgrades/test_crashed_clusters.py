@@ -115,7 +115,7 @@ def test_majority_switches_without_a_dead_member(cluster: LocalCluster, recordin
 def test_member_that_the_majority_needs_gets_a_state_transfer(cluster: LocalCluster, recording: Recording) -> None:
     recording.install("compacted", cluster)
     start_nodes(cluster, ["n1", "n3"])
-    assert TRANSFER_MESSAGE in cluster.log_path("n3").read_text()
+    wait_until("a state transfer", lambda: TRANSFER_MESSAGE in cluster.log_path("n3").read_text())
     assert_serves_everything(cluster, ["n1", "n3"], recording, "compacted")
 
 
