@@ -14,7 +14,6 @@ class Since:
 
     DROP_STALE_TIMES: Final = 3  # an append or a metadata change removes outdated timestamps
     FORGETTING: Final = 3
-    LOCKS: Final = 3
 
     DELEGATIONS: Final = 4
     MINUTES: Final = 4  # the index from times to revisions
@@ -40,38 +39,29 @@ class Since:
     POLICIES: Final = 5  # bucket policies, and public shares without listing
     READ_HOLDS: Final = 5
     REVERT: Final = 5  # a transaction can restore a file
-    S3_KEY_CHECK: Final = 5  # all members check S3 keys; older releases ignore the header
     SIGN_IN: Final = 5
     STEADY_TIME: Final = 5
     TIMELINES: Final = 5
     TOKEN_USE: Final = 5
-    WITNESS: Final = 5
 
-    ACTIONS: Final = 6  # grants that list actions instead of naming a role
     BOUNDED_STEPS: Final = 6  # pruning, expiry and ``SetClock`` do large work in several log entries
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names
     FILE_IDENTITY: Final = 6
-    IMPORTS: Final = 6  # of another cluster's configuration; also counters that skip its numbers
     IMPORTED_VERSIONS: Final = 6  # with their original times, at any position in a history
     KEPT_VERSIONS: Final = 6  # also history policies, and quotas that count kept versions
     LINEAGE: Final = 6  # the creators of credentials; also dependent keys
     PAUSED_RULES: Final = 6
     PUBLIC_VERSIONS: Final = 6
-    REJECTED_SIGN_INS: Final = 6  # members report them to each other
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
     TRUNCATION_ENDS_WITH_CONTENT: Final = 6  # a deleted content loses its row in ``content_truncated``
-    UNKNOWN_CLAIMS: Final = 6  # a sign-in spares the personal keys that depend on them
-    USERS: Final = 6  # also access policies
     VERSION_IDS: Final = 6
 
-    KEY_ID_PUNCTUATION: Final = 7  # in the names of all tokens
     KEY_ROTATION: Final = 7  # a new secret for an ordinary key, which keeps its service accounts
     POLICY_RULES: Final = 7  # access policies that deny, or that depend on the user's name; grants with a wildcard
     STANDBY_PROTECTS_TAGS: Final = 7  # those of noncurrent versions; before, only access control did
     LOCKS_AT_DIRECTORY: Final = 7  # a locked version at the path of a directory with object lock prevents its deletion
 
-    LARGER_INLINE_FILES: Final = 8
     EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats
     KEY_COMMANDS: Final = 8  # one command for each S3 operation on a key, including its implicit directories
     RECORDED_ID_CHANGES: Final = 8  # backups and standbys learn of a kept version's new ID
