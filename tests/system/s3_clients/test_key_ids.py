@@ -11,10 +11,7 @@ import urllib3
 from botocore.config import Config
 
 from raftfs import Client, LocalCluster, errors
-from raftfs.copying.portable.configuration_reader import read_configuration
-from raftfs.copying.portable.configuration_writer import write_configuration
-from raftfs.copying.portable.omissions import Omissions
-from tests.copying.portable.conftest import Clusters, clusters
+from tests.copying.portable.conftest import clusters
 from tests.support.clusters import run_raftfs
 from tests.system.s3_clients import servers
 from tests.system.s3_clients.client_setup import use_mc
@@ -109,21 +106,3 @@ def test_characters_that_mean_something_in_paths_and_signatures_are_rejected(fs:
     for name in (*(f"a{character}b" for character in "*?/{}:,= \t%\\\"'"), ".a", "-a", "!a", "a" * 64):
         with pytest.raises(errors.InvalidRequest, match="invalid token name"):
             fs.admin.tokens.create(name, s3=True)
-
-
-async def test_format_6_asks_for_the_upgrade(clusters: Clusters) -> None:
-    old, new = await clusters.start("old", 6), await clusters.start("new")
-    name = key_id("user")
-    await old.admin.tokens.create("parent", s3=True)
-    for create in (
-        old.admin.tokens.create(name, s3=True),
-        old.admin.users.set(name, secret=SECRET),
-        old.admin.service_accounts.create(name, SECRET, parent="parent"),
-    ):
-        with pytest.raises(errors.UpgradeUnfinished, match="requires data format 7"):
-            await create
-
-    await new.admin.users.set(name, secret=SECRET)
-    omissions = Omissions()
-    await write_configuration(old, await read_configuration(new, omissions), omissions, replace=True, pause_rules=False)
-    assert "requires data format 7" in "".join(omissions.lines())

@@ -126,15 +126,6 @@ async def test_replicator_of_release_0_2_0_cannot_drop_a_condition(site: Site) -
         await site.admin._fetch_json(request, Binding)
 
 
-@pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
-async def test_format_5_accepts_only_one_exact_condition(site: Site) -> None:
-    await site.admin.admin.bindings.create("staff", "company", grants=["writer:/team"], conditions=["groups=staff"])
-    for conditions in (["groups^=staff"], ["groups=staff", "sub=u1"]):
-        with pytest.raises(errors.UpgradeUnfinished):
-            await site.admin.admin.bindings.create("staff", "company", grants=["writer:/team"], conditions=conditions)
-    await site.sign_in()
-
-
 async def test_editable_claim_must_be_trusted_once(site: Site) -> None:
     with pytest.raises(errors.InvalidRequest, match="--trust-claims"):
         await site.admin.admin.bindings.create(
@@ -239,15 +230,6 @@ async def test_unknown_claim_affects_only_its_own_bindings(site: Site, cause: st
     await site.client(keys["ops"]).auth.whoami()
     await site.admin.admin.bindings.delete("operators")
     await assert_revoked(site.client(keys["ops"]))
-
-
-@pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
-async def test_format_5_rejects_a_sign_in_that_would_revoke_keys_without_evidence(site: Site) -> None:
-    await site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
-    key = await site.client(await site.sign_in()).auth.create_key("laptop")
-    with pytest.raises(errors.NoBinding, match="withheld the claim groups"):
-        await site.sign_in(groups=None, hasgroups=True)
-    await site.client(key).auth.whoami()
 
 
 async def test_device_flow_survives_some_failed_polls(site: Site) -> None:
@@ -371,15 +353,3 @@ async def test_tokens_work_while_the_provider_hangs(site: Site) -> None:
     assert {one.headers["Raftfs-Error"] for one in results} == {"provider_unavailable"}
     await site.admin.write("/a", b"x")
     assert site.issuer.requests.count(DISCOVERY) <= 2  # a second one only if the first has timed out meanwhile
-
-
-@pytest.mark.parametrize("site", [{"nodes": 1, "version": 4}], indirect=True)
-async def test_format_4_rejects_sign_ins_without_spending_the_code(site: Site) -> None:
-    for call in (site.sign_in(), site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["reader:/"])):
-        with pytest.raises(errors.UpgradeUnfinished):
-            await call
-    assert (
-        site.issuer.requests,
-        await site.admin.admin.bindings.list(),
-        await site.admin.admin.tokens.list_person(),
-    ) == ([], [], [])
