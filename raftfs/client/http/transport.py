@@ -225,7 +225,6 @@ class Transport:
                 return result
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
-                deadline.record_attempt(failure.sent_bytes)
             except NoFreeConnection as error:
                 raise retries.final_error(AttemptFailure(error, NOT_SENT)) from None
             except Exception as error:  # the body's producer failed; an earlier attempt may have been applied
@@ -445,6 +444,8 @@ class Transport:
         except (RaftfsError, aiohttp.ClientError, OSError, asyncio.IncompleteReadError) as error:
             if sender is not None and sender.error is not None:
                 raise sender.error  # noqa: B904  # the caller gets its producer's exception unchanged
+            if sender is not None:
+                deadline.record_attempt(sender.sent_bytes)
             if isinstance(error, RaftfsError):
                 raise _classify_error_response(error, request, sender) from None
             failure = _classify_connection_error(error, sender, endpoint, request.mutation)

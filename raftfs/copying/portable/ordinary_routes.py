@@ -1,5 +1,5 @@
-"""Reads and writes configuration through the ordinary routes, where ``/v1/configuration`` cannot be used: with a token
-for only a part of the tree.
+"""Reads and writes configuration through the ordinary routes, where a token for only a part of the tree cannot use
+``/v1/configuration``.
 
 These routes show no owners, authors, share links or personal keys, and cannot set times of creation.
 """
@@ -174,25 +174,17 @@ class OrdinaryRouteReader:
 
     async def _read_public_shares(self) -> list[models.PublicShareRecord]:
         """These routes do not show whether the share of a file is limited to a version."""
-        shares = [share for share in await self._list_all_shares() if share.type == "public"]
-        policies = {share.path: share for share in shares if share.policy}
-        documents = {}
-        for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
-            if (document := await self._client.buckets.show_policy(name)) is not None:
-                documents[f"/{name}"] = document
         records = []
-        for share in shares:
-            if share.policy:
+        for share in await self._list_all_shares():
+            if share.type != "public":
                 continue
-            bucket = buckets.bucket_of(share.path) or share.path
-            has_only_shares = bucket in documents and bucket not in policies
-            if await self._is_file(share.path):
-                reason = f"unless the bucket's policy shows it, {NEEDS_ADMIN}"
-                self._omissions.add(NOUNS["public_shares"], reason, share.path)
-            elif not (has_only_shares and is_part_of_policy(share.path, share.listing)):
-                records.append(_public_share_record(share.path, share, listing=share.listing))
-        for bucket, document in documents.items():
-            records.append(_public_share_record(bucket, policies.get(bucket), policy=document))
+            if share.policy:
+                if (document := await self._client.buckets.show_policy(share.path[1:])) is not None:
+                    records.append(_public_share_record(share, policy=document))
+            elif await self._is_file(share.path):
+                self._omissions.add(NOUNS["public_shares"], NEEDS_ADMIN, share.path)
+            else:
+                records.append(_public_share_record(share, listing=share.listing))
         return records
 
     async def _is_file(self, path: str) -> bool:
@@ -217,10 +209,10 @@ def is_part_of_policy(path: str, listing: bool) -> bool:
     return path != paths.ROOT and not (buckets.is_bucket_path(path) and listing)
 
 
-def _public_share_record(path: str, share: ShareEntry | None, **fields: Any) -> models.PublicShareRecord:
-    if share is not None:
-        fields |= {"maker": share.maker or "", "created_ms": share.created_ms, "expires_ms": share.expires_ms}
-    return models.PublicShareRecord(path=path, **fields)
+def _public_share_record(share: ShareEntry, **fields: Any) -> models.PublicShareRecord:
+    return models.PublicShareRecord(
+        path=share.path, maker=share.maker or "", created_ms=share.created_ms, expires_ms=share.expires_ms, **fields
+    )
 
 
 async def write_by_ordinary_route(client: AsyncClient, change: Change) -> None:

@@ -20,7 +20,6 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 
 _SUMS_KEY: Final = S3_SUMS[0]
-_SIZE_AND_MD5: Final = re.compile(r"([0-9]+) ([0-9a-f]{32})(?: |\Z)")
 _SHARED_BYTES_SQL: Final = """
     SELECT sum(length) FROM content_chunk new JOIN content_chunk old USING (offset, digest, length)
     WHERE new.content = ? AND old.content = ?"""
@@ -41,8 +40,8 @@ def _has_foreign_checksums(
     db: sqlite3.Connection, command: CommitFile, content: int | None, old: VersionRow | None
 ) -> bool:
     sums = command.metadata[_SUMS_KEY]
-    if command.data is not None and (match := _SIZE_AND_MD5.match(sums)):
-        return match[2] != hashlib.md5(command.data, usedforsecurity=False).hexdigest()
+    if command.data is not None and (match := re.match(r"[0-9]+ ([0-9a-f]{32})(?: |\Z)", sums)):
+        return match[1] != hashlib.md5(command.data, usedforsecurity=False).hexdigest()
     if old is None or namespace.decode_record(old.metadata).metadata.get(_SUMS_KEY) != sums:
         return False
     if content == old.content:  # a copy of the file itself
