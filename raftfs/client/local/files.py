@@ -36,6 +36,8 @@ _CANNOT_RENAME_ERRNOS: Final = frozenset(
 _ACL_XATTR: Final = "system.posix_acl_access"
 _CAPABILITIES_XATTR: Final = "security.capability"  # a program's capabilities must not pass to its replacement
 
+WINDOWS_IN_USE: Final = "cannot be replaced: it is open in another program, or write-protected"
+
 MayReplace: TypeAlias = Callable[[Path], bool]
 """Called with the local path just before a finished download is moved there. If it returns False, the download is
 discarded."""
@@ -84,7 +86,7 @@ class DownloadTarget:
         """Return the error of the rename with the name of the target, instead of the temporary file's."""
         reason = error.strerror
         if sys.platform == "win32" and isinstance(error, PermissionError):
-            reason = "cannot be replaced: it is open in another program, or write-protected"
+            reason = WINDOWS_IN_USE
         return OSError(error.errno, reason, str(self.target))
 
     def discard(self) -> None:

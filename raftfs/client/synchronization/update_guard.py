@@ -2,11 +2,13 @@
 
 import os
 import stat
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from raftfs.client.local import durability, stored_links
+from raftfs.client.local.files import WINDOWS_IN_USE
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.synchronization.trash import LocalTrash
 from raftfs.common.native_threads import native_lock
@@ -79,6 +81,8 @@ class NewerFileKeeper:
                 self._trash.add(name, path)
         except OSError as error:
             reason = f"it is newer, and cannot be moved to the trash ({error.strerror}); --trash-days 0 overwrites it"
+            if sys.platform == "win32" and isinstance(error, PermissionError):
+                reason = WINDOWS_IN_USE
             raise OSError(error.errno, reason, str(path)) from None
 
     def flush(self) -> list[str]:

@@ -83,7 +83,7 @@ class Command:
         """Sync into a local directory that has ``contents``, and return what it has afterwards."""
         self._fill_local_directory(contents)
         self.run("sync", "--delete", f"raftfs:{self._absolute(directory)}", self._directory)
-        return {file.name: file.read_bytes() for file in self._directory.iterdir()}
+        return {file.name: file.read_bytes() for file in self._directory.iterdir() if file.name != ".raftfs-trash"}
 
     def _fill_local_directory(self, contents: dict[str, bytes]) -> None:
         shutil.rmtree(self._directory, ignore_errors=True)
