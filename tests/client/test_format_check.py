@@ -1,6 +1,5 @@
 """Programs that depend on the cluster's data format reject an older one at startup."""
 
-
 import pytest
 
 from raftfs import AsyncClient
