@@ -171,16 +171,16 @@ async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("words", [("--once", "/d"), ("--status",)])
+@pytest.mark.parametrize(("verb", "words"), [("run", ("--once", "/d")), ("status", ())])
 @scenario_for(advice.source_lost_changes_error, (0, 1), (2,))
-async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, clusters, pair, words):
+async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, clusters, pair, verb, words):
     original, b = pair
     saved = clusters.log_length(original)
     await original.write("/d/lost", b"")
     await catch_up(pair, ["/d"])
     a = await clusters.rolled_back(original, saved)
     await a.write("/d/new", b"")
-    await operator.fail_and_resolve(a, b, *words, saying="has lost changes")
+    await operator.fail_and_resolve(a, b, *words, saying="has lost changes", verb=verb)
     if operator.remedy == (2,):
         await assert_is_standby(a, b, "/d/common", "/d/new")
     else:
