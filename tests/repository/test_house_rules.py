@@ -189,6 +189,7 @@ READ_ONLY = {
     "reads/chunks",
     "reads/connection",
     "reads/contents",
+    "reads/entries",
     "reads/exports",
     "reads/paging",
     "reads/resident",
