@@ -16,7 +16,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http.responses import adding_hints_to_errors
-from raftfs.common import paths
+from raftfs.common import buckets, paths
 from raftfs.errors import AlreadyExists, Conflict, InvalidRequest, IsADirectory, NotADirectory, PreconditionFailed
 from raftfs.models import Entry, EntryType
 from raftfs.models.transactions import (
@@ -157,9 +157,24 @@ async def add(client: AsyncClient, changes: Transaction, call: Call, source: str
     else:
         target = paths.into_directory(target, paths.split(source)[1])
     is_same = source == target  # the store then only checks the conditions
-    if found.type == "directory" and not is_same and (await find_pending(client, changes, target)).type == "directory":
-        changes.rmdir(target)
+    if found.type == "directory" and not is_same:
+        replaced = await find_pending(client, changes, target)
+        if replaced.type == "directory":
+            if replaced.stored_at == target and buckets.is_bucket_path(target):
+                await _require_no_bucket_settings(client, changes, target)
+            changes.rmdir(target)
     getattr(changes, call)(source, target, replace=is_same or found.type == "file", parents=True, **options)
+
+
+async def _require_no_bucket_settings(client: AsyncClient, changes: Transaction, path: str) -> None:
+    """An empty bucket is not just a name: its versioning and its public access block would be deleted with it."""
+    bucket = await client.stat(path)
+    if not buckets.S3_KEYS.isdisjoint(bucket.metadata):
+        raise Conflict(
+            f"{path} is a bucket with settings, which replacing it would delete: move the entries into it instead",
+            outcome="not_applied",
+        )
+    changes.require(path, revision=bucket.revision)
 
 
 async def apply(client: AsyncClient, call: Call, source: str, target: str, **options: Any) -> Entry | None:

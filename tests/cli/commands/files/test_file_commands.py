@@ -269,6 +269,18 @@ def test_cp_merges_directories_and_mv_replaces_only_an_empty_one(raftfs: Raftfs,
     assert raftfs("ls", "-r", top).out.split() == ["archive/", "archive/photos/", "archive/photos/a", "new/"]
 
 
+def test_mv_does_not_replace_an_empty_bucket_that_has_settings(raftfs: Raftfs, cluster: LocalCluster) -> None:
+    with cluster.client() as fs:
+        fs.write("/stage/site/index.html", b"new", parents=True)
+        fs.mkdir("/site")
+        fs.buckets.set("site", versioning="Enabled")
+        settings = fs.stat("/site").metadata
+        moved = raftfs("mv", "/stage/site", "/")
+        assert (moved.code, "a bucket with settings" in moved.err) == (exit_codes.CONFLICT, True)
+        assert raftfs("cp", "-r", "/stage/site", "/").code == 0
+        assert (fs.stat("/site").metadata, fs.read("/site/index.html")) == (settings, b"new")
+
+
 def test_contents_of_a_directory_share_no_target_with_another_source(raftfs: Raftfs, home: Path, top: str) -> None:
     for directory in ("one", "two"):
         (home / directory).mkdir()
