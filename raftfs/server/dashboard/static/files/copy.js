@@ -17,6 +17,12 @@ const copyIfAbsent = (entry, to) => postJson("v1/copy", {from: entry.path, to}).
   throw error;
 });
 
+/** Copy a file over another. Without the condition, a directory that took its place could replace a whole tree. */
+async function replaceFile(from, to) {
+  const {results} = await postJson("v1/transactions", {if: [{path: from, type: "file"}], do: [{op: "copy", from, to, replace: true}]});
+  return {...results[0], path: to};
+}
+
 async function copyUnderFreeName(entry, to) {
   for (let number = 1; ; number++) {
     const copy = await copyIfAbsent(entry, pathWithSuffix(to, entry.type, "copy", number));
@@ -63,7 +69,7 @@ export async function copyInto(selected, directory) {
     const choice = conflicts.length && await askAboutConflicts(conflicts, entries, directory);
     if (choice) await forEachEntry(conflicts, async entry => {
       if (choice === "both") created.push(await copyUnderFreeName(entry, targetOf(entry)));
-      else replaced.push(await postJson("v1/copy", {from: entry.path, to: targetOf(entry), replace: true}));
+      else replaced.push(await replaceFile(entry.path, targetOf(entry)));
     });
   } finally {
     const copies = [...created, ...replaced];
