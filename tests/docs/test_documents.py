@@ -1,56 +1,17 @@
 """All examples of the manual work against real clusters, when the pages are followed in order in one directory."""
 
-import json
-import shutil
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from pathlib import Path
+from contextlib import closing
 from typing import Any
 
-import boto3
 import pytest
-from minio import MinioAdmin
-from minio.credentials import StaticProvider
 
-from tests.docs.conftest import ExampleFailed, ExampleRunner, code_blocks, require_mounts, unmount_below
-from tests.support.host_resources import require_aws, skip_unsupported
+from tests.docs.conftest import ExampleRunner, code_blocks
+from tests.docs.manual_pages import PAGES, run_page
 from tests.support.repository import ROOT
-from tests.system.s3_clients import servers
 
 pytestmark = pytest.mark.cluster
 
-
-PAGES = (
-    "README.md",
-    "docs/getting-started/tutorial.md",
-    "docs/getting-started/connect.md",
-    "docs/migrate.md",
-    "docs/how-to/mount.md",
-    "docs/how-to/s3.md",
-    "docs/how-to/webdav.md",
-    "docs/how-to/cli.md",
-    "docs/how-to/sync.md",
-    "docs/how-to/python.md",
-    "docs/how-to/hosts.md",
-    "docs/how-to/http-api.md",
-    "docs/reference/http.md",
-    "docs/how-to/data-protection.md",
-    "docs/how-to/history.md",
-    "docs/how-to/buckets.md",
-    "docs/how-to/authorship.md",
-    "docs/how-to/lifecycle.md",
-    "docs/how-to/object-lock.md",
-    "docs/how-to/sharing.md",
-    "docs/how-to/users.md",
-    "docs/how-to/leases.md",
-    "docs/operations/certificates.md",
-    "docs/operations/security.md",
-    "docs/operations/backup.md",
-    "docs/operations/replication.md",
-    "docs/operations/monitoring.md",
-    "docs/design/fault-injection.md",
-)
-"""Every page with examples that run, in the order in which they are run."""
 
 MAIN_PAGES = (
     "README.md",
@@ -74,82 +35,11 @@ TESTED_ELSEWHERE = {
 }
 
 
-@contextmanager
-def minio_with_buckets(reader: ExampleRunner) -> Iterator[None]:
-    """Run the MinIO server that docs/migrate.md imports from, and name it in the variables that the page uses."""
-    directory = reader.folder / "minio"
-    directory.mkdir()
-    with servers.running(servers.minio, directory) as options, closing(boto3.client("s3", **options)) as s3:
-        s3.create_bucket(Bucket="reports")
-        s3.put_bucket_versioning(Bucket="reports", VersioningConfiguration={"Status": "Enabled"})
-        rule = {"ID": "old", "Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 90}}
-        s3.put_bucket_lifecycle_configuration(Bucket="reports", LifecycleConfiguration={"Rules": [rule]})
-        for quarter in ("q3", "q4", "q4"):
-            s3.put_object(Bucket="reports", Key=f"2026/{quarter}.csv", Body=b"month,sum\n")
-        s3.create_bucket(Bucket="uploads")
-        statement = {
-            "Effect": "Allow",
-            "Principal": "*",
-            "Action": ["s3:GetObject", "s3:PutObject"],
-            "Resource": "arn:aws:s3:::uploads/*",
-        }
-        s3.put_bucket_policy(Bucket="uploads", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
-        for key in ("photo", "photo/thumb"):
-            s3.put_object(Bucket="uploads", Key=key, Body=b"image")
-        address = options["endpoint_url"].removeprefix("http://")
-        admin = MinioAdmin(endpoint=address, credentials=StaticProvider(servers.KEY, servers.SECRET), secure=False)
-        resources = ["arn:aws:s3:::reports", "arn:aws:s3:::reports/*"]
-        statement = {"Effect": "Allow", "Action": ["s3:*"], "Resource": resources}
-        admin.policy_add("reports", policy={"Version": "2012-10-17", "Statement": [statement]})
-        admin.user_add("billing", "billing-secret")
-        admin.policy_set("reports", user="billing")
-        variables = {
-            "MINIO": options["endpoint_url"],
-            "MINIO_DATA": directory / "data",
-            "AWS_ACCESS_KEY_ID": servers.KEY,
-            "AWS_SECRET_ACCESS_KEY": servers.SECRET,
-        }
-        for name, value in variables.items():
-            reader.run_command(f"export {name}='{value}'", "", "MinIO's variables")
-        yield
-
-
-def require_copy_tools() -> None:
-    for program in ("rclone", "rsync"):
-        if shutil.which(program) is None:
-            skip_unsupported(f"what docs/migrate.md says: there is no {program}")
-
-
-REQUIREMENTS = {
-    "docs/migrate.md": (require_mounts, require_copy_tools),
-    "docs/how-to/mount.md": (require_mounts,),
-    "docs/how-to/s3.md": (require_aws,),
-}
-
-SERVERS: dict[str, Callable[[ExampleRunner], AbstractContextManager[object]]] = {
-    "README.md": ExampleRunner.make_run,
-    "docs/migrate.md": minio_with_buckets,
-}
-"""What must be running while the examples of a page run."""
-
-
 @pytest.fixture(scope="class")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
     """One directory and one shell for all pages."""
     with closing(ExampleRunner(tmp_path_factory.mktemp("reader"))) as runner:
         yield runner
-
-
-def run_page(name: str, reader: ExampleRunner, root: Path = ROOT) -> None:
-    for require in REQUIREMENTS.get(name, ()):
-        require()
-    try:
-        with SERVERS.get(name, nullcontext)(reader):
-            reader.run((root / name).read_text(encoding="utf-8"), name)
-    except ExampleFailed:
-        unmount_below(reader.folder)
-        reader.stop_clusters()  # free the ports for the next page
-        raise
 
 
 class TestMainPages:

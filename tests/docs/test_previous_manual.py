@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.docs.conftest import ExampleRunner
-from tests.docs.test_documents import PAGES, run_page
+from tests.docs.manual_pages import PAGES, run_page
 from tests.support.releases import PREVIOUS, extract_files
 
 pytestmark = pytest.mark.deep

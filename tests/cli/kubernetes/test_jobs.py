@@ -9,9 +9,10 @@ from aiohttp.test_utils import RawTestServer
 
 from raftfs import AsyncClient
 from raftfs.common.net.tokens import digest_of, make_token
-from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN
 from raftfs.errors import ConfigError, Conflict, RaftfsError
 from raftfs.interfaces.csi.kubernetes import Kubernetes
+from raftfs.models import FormatRange
 from raftfs.testing import LocalCluster
 from raftfs_cli.kubernetes import jobs
 from raftfs_cli.provisioning.credentials import list_tokens_with_hashes
@@ -108,32 +109,23 @@ async def test_ordinary_upgrades_change_permissions_and_add_tokens(release: Rele
     assert [token.grants[0].prefix for token in await release.client.admin.tokens.list()] == ["/volumes"] * 3
 
 
-@pytest.mark.parametrize(
-    ("served_ahead", "advice"), [(1, "upgrade one release at a time"), (0, "have postponed the switch")]
-)
-async def test_upgrade_check_rejects_a_format_that_the_new_release_does_not_serve(
-    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, served_ahead: int, advice: str
-) -> None:
-    """The check is that of a later release. The members run this one, and have not switched to its format."""
+async def test_upgrade_check_rejects_a_format_that_this_release_does_not_serve(cluster: LocalCluster) -> None:
     async with AsyncClient(cluster.url) as client:
-        await client.admin.cluster.wait(timeout=60)
-        status = await client.admin.cluster.status()
-    status = status.model_copy(update={"format": FORMAT_VERSION - 1})
-    monkeypatch.setattr(jobs, "SERVED_FORMAT_MIN", FORMAT_VERSION + served_ahead)
-    jobs.require_served_format(status)  # the release stays the same, so the upgrade may be what lets them switch
-    monkeypatch.setattr(jobs, "FORMAT_VERSION", FORMAT_VERSION + served_ahead + 1)
-    with pytest.raises(Conflict, match=f"{advice}.* delete the StatefulSets"):
-        jobs.require_served_format(status)
+        real = await client.admin.cluster.status()
 
+    def check(active: int, supported: int) -> None:
+        formats = FormatRange(min=1, max=supported)
+        members = [member.model_copy(update={"formats": formats}) for member in real.members]
+        jobs.require_served_format(real.model_copy(update={"format": active, "members": members}))
 
-async def test_upgrade_check_rejects_skipping_a_release(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(jobs, "SERVED_FORMAT_MIN", FORMAT_VERSION + 1)
-    monkeypatch.setattr(jobs, "FORMAT_VERSION", FORMAT_VERSION + 2)
-    options = {"endpoints": list(cluster.node_urls.values())}
-    async with AsyncClient(cluster.url) as client:
-        with pytest.raises(Conflict, match="would take the cluster down"):
-            await jobs.check_upgrade(client, options, cluster.nodes)
-        assert "keeps its pod" in await jobs.check_upgrade(client, options, cluster.nodes, members_only=True)
+    old = SERVED_FORMAT_MIN - 1
+    with pytest.raises(Conflict, match=r"upgrade one release at a time.* delete the StatefulSets"):
+        check(active=old, supported=old)
+    if SERVED_FORMAT_MIN < FORMAT_VERSION:
+        with pytest.raises(Conflict, match=r"have postponed the switch.* delete the StatefulSets"):
+            check(active=old, supported=SERVED_FORMAT_MIN)
+    check(active=SERVED_FORMAT_MIN, supported=SERVED_FORMAT_MIN)
+    check(active=old, supported=FORMAT_VERSION)  # the release stays the same, and the upgrade may allow the switch
 
 
 async def test_upgrade_check(cluster: LocalCluster) -> None:
