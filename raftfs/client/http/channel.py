@@ -39,6 +39,7 @@ from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.outgoing.route_log import RouteLog
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
+from raftfs.common.protocol.headers import LIBRARY_USER_AGENT
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
 
@@ -210,7 +211,7 @@ class Channel:
             NodeConnector(limit=0, on_socket=on_socket),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
             read_bufsize=self.profile.read_buffer_bytes,
-            headers={"User-Agent": "raftfs-python"},
+            headers={"User-Agent": LIBRARY_USER_AGENT},
         )
 
     def start_background_task(

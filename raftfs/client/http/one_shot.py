@@ -17,6 +17,7 @@ from raftfs import limits
 from raftfs.client import connections, environment, stored_sessions
 from raftfs.client.http.encoding import directory_url_path, file_url_path
 from raftfs.common.net.tokens import read_token
+from raftfs.common.protocol.headers import LIBRARY_USER_AGENT
 from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import ConfigError
 
@@ -122,7 +123,7 @@ def _encode_request(target: str, address: str, token: str | None) -> bytes:
     lines = [
         f"GET {target} HTTP/1.1",
         f"Host: {address}",
-        "User-Agent: raftfs-python",
+        f"User-Agent: {LIBRARY_USER_AGENT}",
         "Accept: */*",
         "Accept-Encoding: identity",
         f"Raftfs-Timeout: {CLIENT_PLAIN_S_MAX * 0.9:.3f}",

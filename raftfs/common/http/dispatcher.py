@@ -252,7 +252,9 @@ def is_fast_path_eligible(request: Request) -> bool:
     if not _are_fast_path_headers(headers, request.method):
         return False
     target, has_query, query = request.target.partition("?")
-    is_pinned_read = has_query and not request.write and _REVISION_QUERY.fullmatch(query)
+    is_pinned_read = (
+        has_query and not request.write and _REVISION_QUERY.fullmatch(query) and not request.may_name_own_revision
+    )
     if has_query and not is_pinned_read and query not in _FAST_PATH_QUERIES[request.method]:
         return False
     return len(target) <= PATH_BYTES_MAX and _SIMPLE_FILE_TARGET.fullmatch(target) is not None

@@ -25,6 +25,7 @@ from raftfs.common.http.interned_headers import InternedHeaders, MutableHeaders
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.http.rate_limits import Allowance
 from raftfs.common.net.tls import common_name
+from raftfs.common.protocol.headers import LIBRARY_USER_AGENT
 from raftfs.common.protocol.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.common.redaction import Secret, redact
@@ -156,6 +157,12 @@ class Request(msgspec.Struct, eq=False):
     @property
     def required_access(self) -> RequiredAccess:
         return ROUTES[self.route].methods[self.method]
+
+    @property
+    def may_name_own_revision(self) -> bool:
+        """Whether a bare ``revision`` may be a file's own. The library's is a point in time, and it sends no User-Agent
+        over a multiplexed connection."""
+        return self.headers.get("User-Agent", LIBRARY_USER_AGENT) != LIBRARY_USER_AGENT
 
     def route_and_validate(self, proxies: ReverseProxies = NO_PROXIES) -> None:
         """Route the request and validate its head. Raises NoSuchRoute, MethodNotAllowed, InvalidPath,

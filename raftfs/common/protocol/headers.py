@@ -17,6 +17,8 @@ ENTRY_HEADERS: Final = {
 FILE_ID: Final = "Raftfs-File-Id"  # absent if equal to the revision of the contents
 NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
 
+LIBRARY_USER_AGENT: Final = "raftfs-python"
+
 META_PREFIX: Final = "Raftfs-Meta-"  # followed by a key of the entry's metadata
 
 S3_KEY_SCHEME: Final = "Raftfs-S3-Key"

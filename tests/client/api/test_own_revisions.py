@@ -4,6 +4,8 @@ import io
 import re
 from collections.abc import Callable
 from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -35,6 +37,18 @@ def test_error_names_the_point_in_time_of_both_files(blocking: Client, folder: s
         blocking.read(path, revision=revision)
     points = re.findall(r"at=(\d+)", raised.value.detail)
     assert [blocking.read(path, at=int(point)) for point in points] == [b"new", b"old"]
+
+
+def test_other_http_clients_get_the_check_by_default(blocking: Client, folder: str) -> None:
+    path, revision = save(blocking, folder)
+    url = f"{blocking.options.endpoints[0]}/v1/files{path}?revision={revision}"
+    for method in ("GET", "HEAD"):
+        with pytest.raises(HTTPError) as raised:
+            urlopen(Request(url, method=method))
+        with raised.value as response:
+            assert response.status == 409
+    with urlopen(f"{url}&unambiguous=false") as response:
+        assert response.read() == b"old"
 
 
 def test_every_method_rejects_an_ambiguous_revision(blocking: Client, folder: str) -> None:

@@ -123,8 +123,8 @@ _VERSION_ID: Final = Parameter(
 _UNAMBIGUOUS: Final = Parameter(
     "unambiguous",
     "Fail with `conflict` if `revision` is the revision of a file that was moved to this path later, and another file "
-    "was there at that time. Set it if `revision` may be a file's own revision, as in its ETag.",
-    FLAG_SCHEMA,
+    "was there at that time. Pass `false` if `revision` is a point in time, as in `Raftfs-Revision`.",
+    {**FLAG_SCHEMA, "default": True},
 )
 _UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", PATH_SCHEMA, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}

@@ -27,7 +27,11 @@ def parse_read_options(request: Request) -> ReadOptions:
 def parse_lookup_options(request: Request) -> ReadOptions:
     """Like ``parse_read_options``, for a route that also has the parameter ``unambiguous``."""
     read = parse_read_options(request)
-    return replace(read, unambiguous=True) if request.query.get("unambiguous") else read
+    if "unambiguous" in request.query:
+        return replace(read, unambiguous=request.query.get("unambiguous"))
+    if read.revision is not None and request.may_name_own_revision:
+        return replace(read, unambiguous=True)
+    return read
 
 
 def parse_upload_options(query: QueryParameters) -> tuple[str | None, int]:

@@ -47,8 +47,9 @@ const fileLink = (path, query = "") => ({href: `v1/files${encodePath(path)}${que
 /** Return the attributes of a link that downloads a file, or a directory as a ZIP archive, as of `revision`. */
 export function downloadLink(path, revision, type = "file") {
   const query = revision === undefined ? "" : `?revision=${revision}`;
+  const fileQuery = query && `${query}&unambiguous=false`;
   const archiveQuery = query && `${query}&skip_pruned=true`; // the archive has a note in place of each pruned file
-  const link = type === "file" ? fileLink(path, query) : {href: `v1/archive${encodePath(path)}${archiveQuery}`, download: `${baseName(path)}.zip`};
+  const link = type === "file" ? fileLink(path, fileQuery) : {href: `v1/archive${encodePath(path)}${archiveQuery}`, download: `${baseName(path)}.zip`};
   function onclick(event) {
     if (!token.get()) return;
     event.preventDefault();

@@ -50,7 +50,7 @@ const mediaRenderers = {
 
 /** Return the URL of a file as of the store's revision `at`. A file's own `revision` cannot be used for that: if the
  *  file was renamed, its path held another file then. */
-export const fileUrl = ({path, at}) => `v1/files${encodePath(path)}?revision=${at}`;
+export const fileUrl = ({path, at}) => `v1/files${encodePath(path)}?revision=${at}&unambiguous=false`;
 
 /** Return the `url` of the file's current version, or of its version `at` a revision, with its `type` and `etag`. The
  *  URL bypasses cached earlier versions, and all ranges of a video come from the same version. */
