@@ -28,6 +28,7 @@ FORBIDDEN = [
     ("raftfs/server/api/x.py", "import raftfs.server.node", "server"),
     ("raftfs/server/consensus/x.py", "from raftfs.common.http import Request", "no-http"),
     ("raftfs/server/service/x.py", "import pysyncobj", "engine"),
+    ("raftfs/server/service/x.py", "import raftfs.server.upgrade.old_rules", "old-formats"),
     ("cli/x.py", "from pysyncobj import SyncObj", "engine"),
     ("raftfs/server/state/x.py", "import time", "state-is-pure"),
     ("raftfs/server/state/x.py", "from random import randrange", "state-is-pure"),
