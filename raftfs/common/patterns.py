@@ -50,7 +50,8 @@ def translate(pattern: str) -> str:
     if not has_wildcard(pattern):
         return re.escape(pattern)
     _reject_misread_syntax(pattern)
-    [expression], _ = fnmatch.translate(pattern, flags=fnmatch.DOTMATCH | fnmatch.CASE | fnmatch.FORCEUNIX)
+    included, _excluded = fnmatch.translate(pattern, flags=fnmatch.DOTMATCH | fnmatch.CASE | fnmatch.FORCEUNIX)
+    expression: str = included[0]
     return expression.removeprefix("^").removesuffix(r"\Z")
 
 
