@@ -34,7 +34,7 @@ def top(raftfs: Raftfs, home: Path) -> str:
 @pytest.mark.deep
 def test_store_paths_accept_the_raftfs_prefix(raftfs: Raftfs, home: Path, top: str) -> None:
     bare, prefixed = f"{top}/a.txt", f"raftfs:{top}/a.txt"
-    for words in (["cat"], ["ls"], ["stat"], ["history"], ["meta"], ["du"], ["find"]):
+    for words in (["cat"], ["ls"], ["stat"], ["history", "list"], ["meta"], ["du"], ["find"]):
         assert raftfs(*words, prefixed) == raftfs(*words, bare)
         assert raftfs(*words, f"raftfs://{top}/a.txt") == raftfs(*words, bare), "as programs that use fsspec have it"
     assert raftfs("cat", "raftfs://server:7400/a").code == exit_codes.USAGE
@@ -129,7 +129,7 @@ def test_diff_compares_versions_stored_files_and_local_files(raftfs: Raftfs, hom
     done = raftfs("diff", f"{top}/a.txt")
     assert done.code == 1
     assert done.out.splitlines()[3:] == ["-x", "\\ No newline at end of file", "+new"]
-    revision = json.loads(raftfs("history", "--json", f"{top}/a.txt").out)["versions"][1]["at"]
+    revision = json.loads(raftfs("history", "list", "--json", f"{top}/a.txt").out)["versions"][1]["at"]
     assert raftfs("diff", "--revision", str(revision), f"{top}/a.txt").out == done.out
     assert raftfs("diff", f"raftfs:{top}/a.txt", "new.txt") == CliResult(0, "", "")
     assert raftfs("diff", f"{top}/a.txt", f"{top}/a b").code == 1
