@@ -10,9 +10,9 @@ from raftfs.common import paths
 from raftfs.server.state.commands import Code
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree, ResolvedPath
-from raftfs.server.state.lifecycle.table import continue_rules, list_lifecycle_paths_in
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.lifecycle_rows import continue_rules, list_lifecycle_paths_in
 
 
 class KeptSettings(NamedTuple):

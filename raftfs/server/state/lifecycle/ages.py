@@ -10,12 +10,10 @@ Each gap of over two hours between commands also counts as skipped, since a lead
 """
 
 import sqlite3
-from typing import Final, NamedTuple
 
-from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import ClockStep
-from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+from raftfs.server.state.storage.schema import StateMeta
 
 
 class Ages:
@@ -37,27 +35,6 @@ class Ages:
             {"at": revision},
         ).fetchone()
         return min((one for one in found if one is not None), default=self._now_ms)
-
-
-class Arrival(NamedTuple):
-    """An entry, and the revision at which it was created, moved or restored at its path, alone or with a directory."""
-
-    inode: int
-    revision: int
-
-
-_ROOT: Final = Arrival(ROOT_INODE, 0)
-
-
-def find_arrival(db: sqlite3.Connection, path: str, top: Arrival = _ROOT) -> Arrival | None:
-    """Return the entry at a path below the directory ``top``, or None if there is none."""
-    inode, arrived = top
-    for name in paths.components(path):
-        row = db.execute("SELECT inode, rev_from FROM dirent WHERE parent = ? AND name = ?", (inode, name)).fetchone()
-        if row is None:
-            return None
-        inode, arrived = row[0], max(arrived, row[1])
-    return Arrival(inode, arrived)
 
 
 def last_undated_revision(db: sqlite3.Connection, meta: StateMeta) -> int:

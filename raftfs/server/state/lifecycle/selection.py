@@ -14,7 +14,7 @@ from raftfs.common.buckets import VERSIONING_KEY
 from raftfs.common.lifecycle_rules import end_of_age_ms, matches
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
-from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
+from raftfs.server.state.lifecycle.ages import Ages
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.queries.path_history import (
     PathHistory,
@@ -27,6 +27,7 @@ from raftfs.server.state.queries.protection import Deletion, EndedRow, Protectio
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.lifecycle_rows import Arrival, find_arrival
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.kept_versions import oldest_kept_rows
 from raftfs.server.state.version_tables.locked_versions import has_locked_versions, is_version_locked, origin_of

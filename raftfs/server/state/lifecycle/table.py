@@ -8,9 +8,8 @@ The pause is a flag of the row, not of its rules, because S3 clients read their 
 """
 
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -27,7 +26,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import require_existing
-from raftfs.server.state.lifecycle.ages import date_current_revision, find_arrival, last_undated_revision
+from raftfs.server.state.lifecycle.ages import date_current_revision, last_undated_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -35,6 +34,7 @@ from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.authorship import is_valid_author
+from raftfs.server.state.tables.lifecycle_rows import has_lifecycle_table, rows_in_effect
 from raftfs.server.state.tables.settings import load_settings
 from raftfs.server.state.version_tables.history_policies import find_history_policy
 
@@ -44,23 +44,9 @@ _decode_authors: Final = msgspec.msgpack.Decoder(dict[str, Author]).decode
 _decode_totals: Final = msgspec.msgpack.Decoder(PassTotals).decode
 
 
-def _rows_in_effect(db: sqlite3.Connection, columns: str, clauses: str, *values: object) -> Iterator[Any]:
-    """Yield (path, *columns) for the rows whose directory is still at its path."""
-    if not _has_table(db):
-        return
-    with closing(db.execute(f"SELECT since, path, {columns} FROM lifecycle WHERE {clauses}", values)) as rows:
-        for since, path, *others in rows:
-            if (arrival := find_arrival(db, path)) is not None and arrival.revision <= since:
-                yield path, *others
-
-
-def _has_table(db: sqlite3.Connection) -> bool:
-    return active_format(db) >= Since.LIFECYCLE
-
-
 def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:
     columns = "version, rules, totals, dated_after, set_ms, due_ms, late_ms, passed_ms"
-    for _, version, rules, totals, *times in list(_rows_in_effect(db, columns, "path = ?", path)):
+    for _, version, rules, totals, *times in list(rows_in_effect(db, columns, "path = ?", path)):
         dated_after, set_ms, due_ms, late_ms, passed_ms = times
         return Lifecycle(
             path,
@@ -91,22 +77,11 @@ def load_rule_authors(db: sqlite3.Connection, path: str) -> dict[str, Author]:
 
 def lifecycle_version(db: sqlite3.Connection, path: str) -> int:
     """Return the version of a directory's rules; 0 if it has none."""
-    return int(dict(_rows_in_effect(db, "version", "path = ?", path)).get(path, 0))
+    return int(dict(rows_in_effect(db, "version", "path = ?", path)).get(path, 0))
 
 
 def list_lifecycle_paths(db: sqlite3.Connection, after: str) -> list[str]:
-    return [path for path, _ in _rows_in_effect(db, "version", "path > ? ORDER BY path", after)]
-
-
-def list_lifecycle_paths_in(db: sqlite3.Connection, top: str) -> list[str]:
-    """Return the directories with rules at and below a path other than the root."""
-    clauses = "path = ? OR (path >= ? AND path < ?) ORDER BY path"  # "0" follows "/"
-    return [path for path, _ in _rows_in_effect(db, "version", clauses, top, f"{top}/", f"{top}0")]
-
-
-def continue_rules(db: sqlite3.Connection, path: str, revision: int) -> None:
-    """Let the rules of a path apply to the directory that has arrived there at ``revision``."""
-    db.execute("UPDATE lifecycle SET since = ? WHERE path = ?", (revision, path))
+    return [path for path, _ in rows_in_effect(db, "version", "path > ? ORDER BY path", after)]
 
 
 class AuthoredRule(NamedTuple):
@@ -123,14 +98,14 @@ def list_authored_rules(db: sqlite3.Connection) -> list[AuthoredRule]:
     if active_format(db) < Since.RULE_AUTHORS:
         return []
     found = []
-    for path, since, rules, encoded in _rows_in_effect(db, "since, rules, authors", "authors IS NOT NULL"):
+    for path, since, rules, encoded in rows_in_effect(db, "since, rules, authors", "authors IS NOT NULL"):
         authors = _decode_authors(encoded)
         found += [AuthoredRule(path, one, authors[one.id], since) for one in _decode_rules(rules) if one.id in authors]
     return found
 
 
 def longest_overdue_ms(db: sqlite3.Connection, now_ms: int) -> int:
-    for _, late_ms in _rows_in_effect(db, "late_ms", "due_ms < ? AND late_ms < ? ORDER BY late_ms", now_ms, now_ms):
+    for _, late_ms in rows_in_effect(db, "late_ms", "due_ms < ? AND late_ms < ? ORDER BY late_ms", now_ms, now_ms):
         return int(now_ms - late_ms)
     return 0
 
@@ -138,7 +113,7 @@ def longest_overdue_ms(db: sqlite3.Connection, now_ms: int) -> int:
 def list_due_passes(db: sqlite3.Connection, now_ms: int, limit: int) -> list[tuple[str, int]]:
     """Return (path, version) of the rows whose pass is due, even if their directory is gone."""
     query = "SELECT path, version FROM lifecycle WHERE due_ms <= ? ORDER BY due_ms LIMIT ?"
-    return db.execute(query, (now_ms, limit)).fetchall() if _has_table(db) else []
+    return db.execute(query, (now_ms, limit)).fetchall() if has_lifecycle_table(db) else []
 
 
 class LifecycleTable:

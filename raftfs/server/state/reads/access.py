@@ -4,7 +4,6 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.bindings import list_bindings
 from raftfs.server.state.access.cors import load_cors_origins
 from raftfs.server.state.access.shares import (
-    find_bucket_policy_shares,
     find_public_shares,
     find_public_shares_below,
     find_public_shares_of,
@@ -70,12 +69,6 @@ def read_public_shares_of(db: ReadConnection, path: str, now_ms: int) -> list[Sh
 
 def read_public_shares_below(db: ReadConnection, path: str, now_ms: int) -> list[Share]:
     return find_public_shares_below(db, path, now_ms) if _supports_shares(db) else []
-
-
-def read_bucket_policy_shares(db: ReadConnection, path: str, now_ms: int) -> list[Share]:
-    """Return the valid shares that end when the policy of the bucket at ``path`` is deleted."""
-    found = find_bucket_policy_shares(db, path) if db.data_format() >= Since.POLICIES else []
-    return [share for share in found if is_share_active(db, share, now_ms)]
 
 
 def read_shares_of_token(db: ReadConnection, name: str) -> list[Share]:

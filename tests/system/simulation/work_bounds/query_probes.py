@@ -22,7 +22,6 @@ from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_ha
 from raftfs.server.state.reads.access import (
     is_share_valid,
     read_bindings,
-    read_bucket_policy_shares,
     read_cors_origins,
     read_personal_tokens,
     read_public_shares,
@@ -34,7 +33,13 @@ from raftfs.server.state.reads.access import (
 )
 from raftfs.server.state.reads.chunks import is_chunk_referenced, last_chunk_seq
 from raftfs.server.state.reads.contents import read_chunk_digests
-from raftfs.server.state.reads.entries import open_version, read_names_revision, read_object_lock, stat_path
+from raftfs.server.state.reads.entries import (
+    open_version,
+    read_names_revision,
+    read_object_lock,
+    require_unambiguous,
+    stat_path,
+)
 from raftfs.server.state.reads.history import list_events, list_path_history, read_kept_usage
 from raftfs.server.state.reads.housekeeping import (
     has_expired_uploads,
@@ -101,7 +106,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     middle = store.size // 2 * CHUNK_BYTES
     old_versions = [
         (query, path, StoreRevision(store.reader.run_query(list_path_history, path, limit=2).entries[1].at))
-        for query in (stat_path, open_version)
+        for query in (stat_path, open_version, require_unambiguous)
         for path in ("/hot", "/again", "/bucket/hot", "/bucket/marked", "/locked/hot")
     ]
     return [
@@ -181,7 +186,6 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (read_public_shares, "/wide/000001", now_ms),
         (read_public_shares_of, "/wide/000001", now_ms),
         (read_public_shares_below, "/wide", now_ms),
-        (read_bucket_policy_shares, "/wide", now_ms),
         (read_shares_of_token, "000001"),
         (find_lease, "000001", now_ms),
         (read_file_locks, "/hot", now_ms),
