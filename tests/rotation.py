@@ -49,7 +49,7 @@ PROGRAMS = (  # one slice each, for the deep tests that are programs of their ow
 )
 
 EXCLUDED = {
-    "tests/docs/test_previous_manual.py": "its pages must run in order, and a slice has time for only one manual",
+    "tests/docs/test_previous_manual.py": "a second manual takes longer than a slice",
     "tests/server/service/directory_settings/test_random_commands.py::test_no_sequence": "it takes longer than a slice",
     "tests/server/state/versioning/test_large_bucket.py": "a million versions take longer than a slice",
     "tests/system/aging/test_verdict.py": "36 simulated days take longer than a slice",

@@ -47,8 +47,9 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
         yield runner
 
 
-@pytest.mark.parametrize("name", USER_PAGES)
-def test_examples_work_after_the_preceding_pages(name: str, manual: Path, reader: ExampleRunner) -> None:
-    if not (manual / name).exists():
-        pytest.skip("the previous release lacks this page")
-    run_page(name, reader, manual)
+def test_examples_work_in_order(manual: Path, reader: ExampleRunner, subtests: pytest.Subtests) -> None:
+    pages = [name for name in USER_PAGES if (manual / name).exists()]
+    assert pages
+    for name in pages:
+        with subtests.test(name):
+            run_page(name, reader, manual)
