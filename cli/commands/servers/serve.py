@@ -68,10 +68,10 @@ def serve(
         wanted, key_id = load_desired_state(apply)
         from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
 
-    options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
+    defaults = {"--workers": str(choose_worker_count(workers)), "--log-format": log_format}
     if day := os.environ.get("RAFTFS_S3_LIFECYCLE_DAY"):  # the gateway does not inherit raftfs's variables
-        options.insert(0, f"--lifecycle-day={day}")
-    options.insert(0, f"--workers={choose_worker_count(workers)}")
+        defaults["--lifecycle-day"] = day
+    options = ["--listen", s3_listen, *["--insecure"] * insecure, *_with_defaults(gateway_options or [], defaults)]
     has_tls = any(word.startswith("--tls-cert") for word in options)
     _check_address("--s3-listen", s3_listen, insecure or has_tls)
     directory = StoreDirectory(dir.absolute())
@@ -85,6 +85,12 @@ def serve(
     server = StandaloneServer(directory, node, wanted, key_id=key_id, is_alone=config is None, gateway_options=options)
     serving.set_up_logging(node.log_level, log_format, node.id)
     serving.serve(server, StandaloneServer.wait, exit_with_stdin)
+
+
+def _with_defaults(options: list[str], defaults: dict[str, str]) -> list[str]:
+    """Add the defaults that ``options`` does not override: a repeated option is an error."""
+    given = {word.partition("=")[0] for word in options}
+    return [*(f"{name}={value}" for name, value in defaults.items() if name not in given), *options]
 
 
 def _loopback_url(address: str, has_tls: bool) -> str | None:
