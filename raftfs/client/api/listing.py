@@ -53,7 +53,11 @@ class ListingMixin(BaseClientMixin):
         self, revision: StoreRevision | None, at: Moment | None, timeout: float | None = None
     ) -> StoreRevision | None:
         reject_revision_with_at(revision, at)
-        return revision if at is None else await find_revision_at(self, at, timeout)
+        if at is not None:
+            return await find_revision_at(self, at, timeout)
+        if not isinstance(revision, int | None):  # callers pass it on as ``at``, where text means something else
+            return StoreRevision(int(encoding.format_integer("revision", revision)))
+        return revision
 
     async def _file_query(
         self,
