@@ -1,6 +1,7 @@
 """Reads: consistency levels, and correct data despite missing, corrupt or replaced chunks."""
 
 import asyncio
+import logging
 import os
 import threading
 from contextlib import AsyncExitStack, aclosing
@@ -238,13 +239,20 @@ async def test_chunk_missing_on_all_members_fails_the_read_mid_stream(three: Fak
             await anext(stream)
 
 
-async def test_concurrent_readers_share_one_transfer(three: FakeCluster) -> None:
+async def test_concurrent_readers_share_one_transfer(three: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
     body = os.urandom(CHUNK)
     await three.put("/f", body)
     await until(lambda: all(three.digests(name) for name in three.names))
     three.chunk_file("n2", only(three.digests("n2"))).unlink()
     before = sum(three.network.requests[name, "chunk.get"] for name in three.names)
-    assert await asyncio.gather(*(three.read("n2", "/f") for _ in range(5))) == [body] * 5
+    for name in three.names:  # otherwise the transfer can end before the last reader needs it
+        three.network.block(name, "chunk.get")
+    readers = asyncio.gather(*(three.read("n2", "/f") for _ in range(5)))
+    await until(lambda: caplog.text.count("is missing on this node") == 5)
+    for name in three.names:
+        three.network.unblock(name, "chunk.get")
+    assert await readers == [body] * 5
     assert sum(three.network.requests[name, "chunk.get"] for name in three.names) == before + 1
 
 
