@@ -178,8 +178,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return self._given_options
 
     @storage_options.setter
-    def storage_options(self, options: dict[str, Any]) -> None:
-        self._given_options = options
+    def storage_options(self, from_fsspec: dict[str, Any]) -> None:
+        self._given_options = from_fsspec
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""

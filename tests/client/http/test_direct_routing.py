@@ -13,6 +13,7 @@ from raftfs.client.http.routing.endpoints import CLIENT_SHORTCUT_REQUESTS
 from raftfs.client.http.transport import CLIENT_SHORTCUT_S_MAX
 from raftfs.common.net.tokens import make_token
 from raftfs.common.outgoing import route_log
+from raftfs.common.protocol.key_listing import KeyListingPage, encode_page
 from raftfs.interfaces.mount.store_client import MountClient
 from tests.support.scripted_server import (
     ScriptedServer,
@@ -98,7 +99,7 @@ async def test_rate_limit_of_one_caller_keeps_the_route_of_the_others(site: Scri
 
 
 async def test_gateway_client_lists_keys_at_the_leader(site: ScriptedCluster) -> None:
-    site.play(content(b'{"entries": [], "next": null, "revision": 1}'))
+    site.play(content(encode_page(KeyListingPage([], None, 1))))
     async with GatewayClient(site.frontend.url) as fs:
         for _ in range(REQUESTS_TO_ROUTE):
             await fs.list_keys_page("/d")

@@ -181,7 +181,7 @@ async def test_slow_restore(scene: Scene) -> None:
 async def test_copy_to_another_cluster_holds_its_later_sources(scene: Scene, tmp_path: Path) -> None:
     plan = [("/d/a", "/d/a"), ("/d/b", "/d/b"), ("/d/sub", "/d/sub")]
     async with InProcessCluster(tmp_path / "other", nodes=1) as other, AsyncClient(other.nodes["n1"].url) as target:
-        async for entry in copy_between_clusters(scene.reader, target, plan, recursive=True, replace=True):
+        async for entry in copy_between_clusters(scene.reader, target, plan, replace=True):
             if entry.path == "/d/a":
                 await scene.prune_once_held("/d/b", "/d/sub")
         assert all([await target.read(path) == DATA for path in FILES])

@@ -17,7 +17,7 @@ from raftfs.common.net.buffers import new_buffer
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service.chunk_replication.group_commit import LARGE_WRITES_AT_ONCE_MAX
 from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDownload
-from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo
+from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo, hash_piece
 from raftfs.server.state import commands as c
 from raftfs.server.state import copy_database
 from raftfs.testing import LocalCluster
@@ -119,12 +119,15 @@ async def test_state_snapshot_is_paced_on_both_sides(disk: SlowDisk, tmp_path: P
             disk, partial(copy_database, cluster.leader.context.config.data_dir / "state.db", copy, time.monotonic)
         )
     data = copy.read_bytes()
-    download = StateSnapshotDownload(disk.path / "snapshot", "n1", StateSnapshotInfo(1, 1, 1, len(data), b""))
+    piece_bytes = limits.SNAPSHOT_PIECE_BYTES
+    pieces = [data[start : start + piece_bytes] for start in range(0, len(data), piece_bytes)]
+    info = StateSnapshotInfo(1, 1, 1, len(data), b"", b"".join(map(hash_piece, pieces)))
+    download = StateSnapshotDownload(disk.path / "snapshot", "n1", info)
     download.create_files(preallocate=False)
 
     def receive() -> None:
-        for start in range(0, len(data), limits.SNAPSHOT_PIECE_BYTES):
-            download.append(data[start : start + limits.SNAPSHOT_PIECE_BYTES])
+        for piece in pieces:
+            download.append(piece)
 
     run_paced(disk, receive)
     assert (disk.path / "snapshot" / "incoming.db").read_bytes() == data

@@ -63,6 +63,7 @@ UNREDACTED = {
     "common.net.tokens": "token",
     "common.protocol.multiplexing_protocol": "lines",
     "common.redaction": "value",
+    "fsspec.filesystem": "from_fsspec",
     "models.validation": "detail",
     "server.api.access.authentication": "header",
     "server.api.protocol.entry_fields": "value",
