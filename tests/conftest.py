@@ -29,7 +29,9 @@ SLOWEST_TESTS = tuple(
         "docs/test_documents.py",
         "interfaces/mount/test_faults.py",
         "system/",
+        "server/api/files/test_delaying_readers.py",
         "server/dashboard/",
+        "embedded/",
         "interfaces/mount/",
     )
 )

@@ -16,7 +16,6 @@ from raftfs.testing import LocalCluster
 from tests.support.clusters import run_raftfs, status_or_none, wait_caught_up, wait_until
 from tests.support.host_resources import MIB
 from tests.support.http_requests import send
-from tests.support.releases import RELEASES
 from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.system.upgrades.crashed_clusters import (
     TRANSFER_MESSAGE,
@@ -77,7 +76,7 @@ def assert_all_reach_the_newest_format(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("image", ["lagging", "compacted"])
-@pytest.mark.parametrize("format", formats(in_ci=RELEASES))
+@pytest.mark.parametrize("format", formats(in_ci=[1, 9]))
 def test_fsck_finds_unapplied_entries_but_no_fault(recording: Recording, image: str) -> None:
     reports = [fsck.examine(recording.folder / image / node, chunks=True) for node in ("n1", "n2", "n3")]
     assert [report.findings for report in reports] == [[], [], []]
