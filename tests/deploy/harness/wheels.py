@@ -1,4 +1,4 @@
-"""What the machines install: raftfs from this checkout, two derived releases, their dependencies and their Python."""
+"""What the machines install: raftfs from this checkout, derived releases, their dependencies and their Python."""
 
 import gzip
 import shutil
@@ -10,15 +10,17 @@ from pathlib import Path
 from typing import Final
 
 import raftfs
+from raftfs.compatibility.version_numbers import SERVED_FORMAT_MIN
 from tests.deploy.harness import base_system
 from tests.fault_injection.nemesis.machine import CannotRun
-from tests.support.next_release import NEXT_EDITS, SourceEdit, build_release
+from tests.support.next_release import NEXT_EDITS, NEXT_FORMAT, SourceEdit, build_release
 from tests.support.releases import PREVIOUS, extract_files, has_release
 from tests.support.repository import ROOT
 
 FIRST_VERSION: Final = raftfs.__version__
 BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
+_DISTANT_VERSION: Final = f"{FIRST_VERSION}.post3"
 PREVIOUS_SOURCE: Final = "previous-release"
 PYTHON_ARCHIVE: Final = "python.tar.gz"
 _BUILD_S_MAX: Final = 600.0
@@ -56,6 +58,15 @@ def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
     with second.with_name(PYTHON_ARCHIVE).open("ab") as archive:
         archive.write(gzip.compress(b""))  # the same files, with another digest
     return Wheels(first=first, second=second, bad=bad, wheelhouse=wheelhouse)
+
+
+def build_distant(folder: Path, first: Path) -> Path:
+    """Build a release that does not serve this one's data format, so that no rolling upgrade leads to it."""
+    served = "SERVED_FORMAT_MIN: Final = {}\n"
+    edit = ("compatibility/version_numbers.py", served.format(SERVED_FORMAT_MIN), served.format(NEXT_FORMAT))
+    wheel = _build_derived(folder, _DISTANT_VERSION, [*NEXT_EDITS, edit])
+    shutil.copy(first.with_name(PYTHON_ARCHIVE), folder)
+    return wheel
 
 
 def copy_release(wheel: Path, folder: Path) -> Path:

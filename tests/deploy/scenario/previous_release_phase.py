@@ -19,6 +19,7 @@ from tests.deploy.scenario import checks
 from tests.deploy.scenario.backup_phases import expect_output
 from tests.deploy.scenario.runner import CheckFailed, DeployReport, PhaseRunner, PhaseSpec, Scenario, log_progress
 from tests.deploy.scenario.upgrade_phases import expect_upgrade_order
+from tests.support.next_release import NEXT_FORMAT
 from tests.support.releases import PREVIOUS
 
 _MEMBERS: Final = ("p1", "p2", "p3")
@@ -46,6 +47,7 @@ async def upgrade_from_previous_release(trial: Scenario) -> None:
         PhaseSpec("downgrade", "previous: rollback, and upgrade again", _Upgrade.roll_back_and_forward),
         PhaseSpec("roles", "previous: the roles alone", _Upgrade.use_roles_alone),
         PhaseSpec("switch", "previous: switch of the data format", _Upgrade.complete_switch),
+        PhaseSpec("downtime", "previous: upgrade with downtime", _Upgrade.upgrade_with_downtime, has_outage=True),
     ]
     report = await upgrade.run(steps)
     if not report.passed:
@@ -65,6 +67,7 @@ class _Upgrade(PhaseRunner):
     def __init__(self, trial: Scenario) -> None:
         super().__init__(trial.folder / "previous", DeployReport(trial.report.seed))
         self._fleet = trial.fleet
+        self._wheel = trial.wheels.first
         self._site = ManagedCluster(trial.fleet, trial.wheels, self.folder, "previous", members=_MEMBERS)
         self._site.machine_names[_APPLICATION] = _APPLICATION
         self._site.variables["raftfs_data_dir"] = _DATA_DIR
@@ -150,6 +153,16 @@ class _Upgrade(PhaseRunner):
         async with self._site.connect() as client:
             if await client.read("/file") != b"from the previous release":
                 raise CheckFailed("the upgrade changed a file")
+
+    async def upgrade_with_downtime(self) -> None:
+        """The playbook stops all members only if it is asked to."""
+        wheel = await asyncio.to_thread(wheels.build_distant, self.folder / "distant", self._wheel)
+        result = await self._play("rolling_upgrade.yml", must_fail=True, raftfs_wheel=str(wheel))
+        checks.expect_rejected(result, "an impossible rolling upgrade", "raftfs_allow_downtime=true")
+        await self.wait_for_writes()
+        await self._play("rolling_upgrade.yml", raftfs_wheel=str(wheel), raftfs_allow_downtime=True)
+        await self.wait_until("the distant data format", lambda: self._has_format(NEXT_FORMAT))
+        await self.wait_for_writes()
 
     async def attempt_downgrade(self) -> None:
         result = await self._play("rolling_upgrade.yml", must_fail=True, **self._previous)
