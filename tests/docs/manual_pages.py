@@ -104,7 +104,7 @@ SERVERS: dict[str, Callable[[ExampleRunner], AbstractContextManager[object]]] = 
     "README.md": ExampleRunner.make_run,
     "docs/migrate.md": minio_with_buckets,
 }
-"""What must be running while the examples of a page run."""
+"""The servers that must run during the examples of a page."""
 
 
 def run_page(name: str, reader: ExampleRunner, root: Path = ROOT) -> None:

@@ -1,4 +1,4 @@
-"""What the archives ``crashed/format-*.tar.xz`` contain. ``tests/recorders/crashed_cluster.py`` has written them.
+"""The contents of the archives ``crashed/format-*.tar.xz``. ``tests/recorders/crashed_cluster.py`` has written them.
 
 Each has two images of one cluster of three members after a power cut. In both, n1 and n2 have acknowledged writes that
 are only in their logs, a different number each, and n3 has been down for some time:
