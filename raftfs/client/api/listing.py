@@ -55,9 +55,10 @@ class ListingMixin(BaseClientMixin):
         reject_revision_with_at(revision, at)
         if at is not None:
             return await find_revision_at(self, at, timeout)
-        if not isinstance(revision, int | None):  # callers pass it on as ``at``, where text means something else
-            return StoreRevision(int(encoding.format_integer("revision", revision)))
-        return revision
+        if revision is None:
+            return None
+        encoding.format_integer("revision", revision)  # callers pass it on as ``at``, whose errors name that argument
+        return StoreRevision(int(revision))
 
     async def _file_query(
         self,
