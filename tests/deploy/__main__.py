@@ -65,6 +65,7 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
     built = building.result()
     if any(step.name == "previous" for step in steps):
         wheels.build_previous(folder / wheels.PREVIOUS_SOURCE)
+        wheels.build_distant(folder / wheels.DISTANT_RELEASE, built.first)
     fleet = Fleet(ALL)
     try:
         with fleet.network.enter_hub_namespace():

@@ -22,6 +22,7 @@ BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
 _DISTANT_VERSION: Final = f"{FIRST_VERSION}.post3"
 PREVIOUS_SOURCE: Final = "previous-release"
+DISTANT_RELEASE: Final = "distant-release"
 PYTHON_ARCHIVE: Final = "python.tar.gz"
 _BUILD_S_MAX: Final = 600.0
 
@@ -60,13 +61,12 @@ def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
     return Wheels(first=first, second=second, bad=bad, wheelhouse=wheelhouse)
 
 
-def build_distant(folder: Path, first: Path) -> Path:
+def build_distant(folder: Path, first: Path) -> None:
     """Build a release that does not serve this one's data format, so that no rolling upgrade leads to it."""
     served = "SERVED_FORMAT_MIN: Final = {}\n"
     edit = ("compatibility/version_numbers.py", served.format(SERVED_FORMAT_MIN), served.format(NEXT_FORMAT))
-    wheel = _build_derived(folder, _DISTANT_VERSION, [*NEXT_EDITS, edit])
+    _build_derived(folder, _DISTANT_VERSION, [*NEXT_EDITS, edit])
     shutil.copy(first.with_name(PYTHON_ARCHIVE), folder)
-    return wheel
 
 
 def copy_release(wheel: Path, folder: Path) -> Path:

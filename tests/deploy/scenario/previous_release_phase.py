@@ -67,7 +67,7 @@ class _Upgrade(PhaseRunner):
     def __init__(self, trial: Scenario) -> None:
         super().__init__(trial.folder / "previous", DeployReport(trial.report.seed))
         self._fleet = trial.fleet
-        self._wheel = trial.wheels.first
+        (self._distant_wheel,) = (trial.folder / wheels.DISTANT_RELEASE).glob("raftfs-*.whl")
         self._site = ManagedCluster(trial.fleet, trial.wheels, self.folder, "previous", members=_MEMBERS)
         self._site.machine_names[_APPLICATION] = _APPLICATION
         self._site.variables["raftfs_data_dir"] = _DATA_DIR
@@ -156,7 +156,7 @@ class _Upgrade(PhaseRunner):
 
     async def upgrade_with_downtime(self) -> None:
         """The playbook stops all members only if it is asked to."""
-        wheel = await asyncio.to_thread(wheels.build_distant, self.folder / "distant", self._wheel)
+        wheel = self._distant_wheel
         result = await self._play("rolling_upgrade.yml", must_fail=True, raftfs_wheel=str(wheel))
         checks.expect_rejected(result, "an impossible rolling upgrade", "raftfs_allow_downtime=true")
         await self.wait_for_writes()
