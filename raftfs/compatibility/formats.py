@@ -77,6 +77,7 @@ class Since:
     PATHS_OF_REMOVED_TREES: Final = 10  # pruning finds more files to be outside of a held directory
     INDEPENDENT_SHARES: Final = 10  # a new policy, or a private write, does not concern the shares of other paths
 
+    LONG_VERSION_IDS: Final = 11  # an imported ID can have any length that S3 allows
     REPLACED_TREES: Final = 11  # a directory that is replaced with its entries is in the list of deletions
     RESTORES_KEEP_SETTINGS: Final = 11  # a restored directory takes over quotas, lifecycle rules and the creation time
     INTERMEDIATE_SAVES: Final = 11  # pruning counts the saves of a mount's open file apart from other versions

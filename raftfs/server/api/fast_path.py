@@ -16,6 +16,7 @@ from raftfs.common.http.fast_path import Continuation, FastPathCall, return_or_r
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.interned_headers import InternedHeaders
 from raftfs.common.http.response import Response
+from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
 from raftfs.server.api.access.s3_keys import find_key_caller
 from raftfs.server.api.fast_path_reads import FastPathReads
@@ -30,7 +31,7 @@ from raftfs.server.api.files.writing import (
     with_acl,
 )
 from raftfs.server.api.protocol.conditions import parse_write_if_match
-from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, parse_idempotency_key
+from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response, entry_response_fields
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.uploading.body import UploadBody

@@ -4,12 +4,12 @@ from raftfs import errors
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.http.request import AuditedItem
 from raftfs.common.paths import normalize
+from raftfs.common.protocol.attribute_checks import check_metadata
 from raftfs.models import keys as shapes
 from raftfs.server.api.files.writing import ENTRY_UPDATED, entry_response
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.conditions import to_object_condition
-from raftfs.server.api.protocol.entry_fields import check_metadata
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
 from raftfs.server.service import WriteOptions

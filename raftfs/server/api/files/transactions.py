@@ -8,6 +8,7 @@ from raftfs import errors
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash, split
+from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
@@ -29,7 +30,7 @@ from raftfs.server.api.files.writing import (
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.conditions import etag_condition, to_object_condition
-from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, entry_json, is_in_place_request
+from raftfs.server.api.protocol.entry_fields import entry_json, is_in_place_request
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import to_object_lock
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup

@@ -18,17 +18,13 @@ from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
 from raftfs.common.net.tokens import make_upload_name, part_name
 from raftfs.common.paths import has_trailing_slash, into_directory, normalize, reject_trailing_slash
+from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.common.protocol.headers import EXACT_COPY
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.server.api.protocol.body_headers import reject_content_range, reject_encoded_body
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match
-from raftfs.server.api.protocol.entry_fields import (
-    check_content_type,
-    check_metadata,
-    decode_base64_header,
-    parse_metadata,
-)
+from raftfs.server.api.protocol.entry_fields import decode_base64_header, parse_metadata
 from raftfs.server.api.protocol.json_writes import PreparedWrite, json_write_endpoint
 from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_QUERY, parse_object_lock_query
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation

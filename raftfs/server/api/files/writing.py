@@ -14,6 +14,7 @@ from raftfs.common.http import Request, Response, header_names, json_response, p
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
 from raftfs.common.paths import normalize, reject_trailing_slash
+from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.common.protocol.headers import VERSION_ID
 from raftfs.errors import InvalidRequest
 from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
@@ -25,8 +26,6 @@ from raftfs.server.api.protocol.conditions import (
     reject_date_conditions,
 )
 from raftfs.server.api.protocol.entry_fields import (
-    check_content_type,
-    check_metadata,
     entry_json,
     is_append_request,
     is_in_place_request,

@@ -76,8 +76,9 @@ class TransactionCommandHandler:
         for number, (version_id, operation) in enumerate(zip(command.version_ids, command.operations, strict=True)):
             if not version_id:
                 continue
-            if not self._meta.rules.version_id.fullmatch(version_id):
-                raise Rejected(Code.INVALID, f"do[{number}]: a version ID has 1 to 64 visible ASCII characters")
+            limit = self._meta.rules.version_id_characters_max
+            if len(version_id) > limit or not self._meta.rules.version_id.fullmatch(version_id):
+                raise Rejected(Code.INVALID, f"do[{number}]: a version ID has 1 to {limit} visible ASCII characters")
             path = _written_path(operation)
             if path is None or version_id == NULL_ID or command.marker is not None:  # a replicator may copy again
                 continue

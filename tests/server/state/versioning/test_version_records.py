@@ -75,6 +75,21 @@ def test_administrator_supplies_ids(driver):
         driver.assert_rejected(Transaction([], [write("/b/a", b"2")], version_ids=ids), code)
 
 
+def test_long_ids_are_accepted_after_the_switch(tmp_path):
+    def write_with_id(length):
+        return Transaction([], [write("/b/a", b"1")], version_ids=["x" * length])
+
+    with Driver(tmp_path / "state.db", lambda path: StateMachine(path, version=10)) as driver:
+        versioned_bucket(driver)
+        must(driver, write_with_id(64))
+        driver.assert_rejected(write_with_id(65), Code.INVALID)
+        must(driver, SwitchFormat(10, 11))
+        must(driver, write_with_id(1024))
+        driver.assert_rejected(write_with_id(1025), Code.INVALID)
+        assert listed_ids(driver, "/b/a") == ["x" * 1024, "x" * 64]
+        assert read_version(driver, "/b/a", "x" * 1024) == b"1"
+
+
 def test_revision_of_a_restored_version_is_no_id(driver):
     versioned_bucket(driver)
     done = must(driver, Transaction([], [write("/b/a", b"1")], authors=[Author("token", "app")]))
