@@ -270,7 +270,8 @@ def restore(
     the credentials. Lifecycle rules stay paused until `raftfs lifecycle resume`.
 
     So does --path for a bucket that the cluster lacks, also with --to under another name: it gets its versions, their
-    IDs, its policy and its settings back. Of any other path, the current files are restored as new versions.
+    IDs and its settings back. Of any other path, the current files are restored as new versions. A restore with --path
+    publishes nothing, and lists what was public in the backup.
 
     Existing files are overwritten only with --replace, and are never deleted. Every restored file is then verified
     against the backup. To resume an interrupted restore, run the command again.

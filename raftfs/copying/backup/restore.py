@@ -30,6 +30,7 @@ from raftfs.copying.backup.restoring.cluster_restore import ClusterOptions, Clus
 from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, omit_sections, restore_access
 from raftfs.copying.backup.restoring.file_restore import Existing
 from raftfs.copying.backup.restoring.path_restore import ONLY_COMPLETE, PathOptions, PathRestore
+from raftfs.copying.backup.restoring.public_access import describe_left_private
 from raftfs.copying.backup.result import Restored
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable import permissions
@@ -43,7 +44,6 @@ log = logging.getLogger(__name__)
 _NEEDS_ADMIN: Final = "that requires admin:/"
 _SECRETS_NEED_ADMIN: Final = "restoring secrets requires admin:/"
 _IN_USE: Final = "that requires an empty cluster, and this one has been in use"
-_DIRECTORY_SECTIONS: Final[tuple[Section, ...]] = ("public_shares", "quotas")
 _CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "access_policies", "snapshots")
 _NOT_IN_BUCKETS: Final = frozenset(NOUNS[section] for section in (*_CLUSTER_SECTIONS, "tokens"))
 
@@ -129,11 +129,13 @@ async def _restore_everything(
         )
     if contents.header.format > 1:
         log.warning("warning: restoring only the current files, not old versions, snapshots or credentials: %s", reason)
-    omit_sections(contents.configuration, (*_CLUSTER_SECTIONS, *_DIRECTORY_SECTIONS), reason, omissions)
+    omit_sections(contents.configuration, (*_CLUSTER_SECTIONS, "quotas"), reason, omissions)
     omit_secrets(contents, reason, omissions)
     omissions.add("old version", reason, count=info.versions)
     fallback = PathOptions("refuse", options.object_lock, options.concurrency, is_full=True, is_admin=is_admin)
-    return await PathRestore(client, contents, [Root(paths.ROOT, paths.ROOT)], omissions, fallback).run(report)
+    roots = [Root(paths.ROOT, paths.ROOT)]
+    done = await PathRestore(client, contents, roots, omissions, fallback).run(report)
+    return replace(done, notes=(*await describe_left_private(client, contents, roots, None), *done.notes))
 
 
 async def restore_secrets(
@@ -174,9 +176,11 @@ async def restore_paths(
     """Restore selected files and directories to their original paths, or a single one to the path ``to``.
 
     A bucket (a top-level directory) that the cluster lacks is restored completely, also under another name: with its
-    versions, their IDs, times and locks, and its settings, policy, quotas and paused lifecycle rules. That requires
+    versions, their IDs, times and locks, and its settings, quotas and paused lifecycle rules. That requires
     ``admin:/``, and no ``snapshot``. It raises Conflict before the first write if the cluster's own configuration would
-    publish or delete the restored data. Of all other paths, the current files are restored as new, private versions.
+    publish or delete the restored data. Of all other paths, the current files are restored as new versions.
+
+    Nothing is published: the notes list the public shares, bucket policies and ACLs that the backup has there.
 
     - ``existing``: how to handle an existing file that differs from the backup. "refuse" raises AlreadyExists before
       anything is written, "skip" keeps the file, and "replace" overwrites it.
@@ -229,7 +233,8 @@ async def restore_paths(
         else:
             await restore_buckets()
             done = Restored(contents.info, StoreRevision(0), written=0, same=0, skipped=0, size=0)
-        return _add_buckets(done, list(complete.values()), contents, omissions)
+        done = _add_buckets(done, list(complete.values()), contents, omissions)
+        return replace(done, notes=(*await describe_left_private(client, contents, roots, tree), *done.notes))
 
 
 async def _restore_current_files(
@@ -241,7 +246,7 @@ async def _restore_current_files(
 ) -> Restored:
     omissions = Omissions()
     selected = select_paths(contents.configuration, [root.top for root in roots], Omissions())
-    omit_sections(selected, _DIRECTORY_SECTIONS, ONLY_COMPLETE, omissions)
+    omit_sections(selected, ["quotas"], ONLY_COMPLETE, omissions)
     done = await PathRestore(client, contents, roots, omissions, options).run(report)
     if not omissions:
         return done

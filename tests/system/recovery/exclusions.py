@@ -50,8 +50,17 @@ AFTER_RECOVERY = [
     Exclusion("API .*", r"headers\.content-length", "Revisions have more digits. The bodies themselves are compared."),
 ]
 
+_LEFT_PRIVATE = Exclusion(
+    "S3 (get_bucket_policy assets|anonymous assets/(public/.*|avatar-.*))",
+    ".*",
+    "A restore of a bucket publishes nothing.",
+)
+
+AFTER_BUCKET_RESTORE = [*AFTER_RECOVERY, _LEFT_PRIVATE]
+
 UNDER_ANOTHER_NAME = [
     *_EACH_RESPONSE,
+    _LEFT_PRIVATE,
     Exclusion(".*", r"headers\.content-length", "Listings and errors name the bucket. ContentLength is compared."),
 ]
 

@@ -17,7 +17,7 @@ from raftfs.copying import backup
 from raftfs.copying.backup.archive.store import object_path
 from raftfs.models.buckets import HistoryPolicy
 from tests.system.recovery import programs
-from tests.system.recovery.exclusions import AFTER_RECOVERY, UNDER_ANOTHER_NAME
+from tests.system.recovery.exclusions import AFTER_BUCKET_RESTORE, UNDER_ANOTHER_NAME
 from tests.system.recovery.procedures import Operator
 from tests.system.recovery.s3_applications import BUCKETS, ODD_KEY, VersionedApplication
 from tests.system.recovery.s3_recording import record_buckets
@@ -72,7 +72,7 @@ def test_buckets_come_back_complete(store: Store, other: Store, operator: Operat
         )
         assert other.root.admin.history_policies.show("/documents/drafts").policy == HistoryPolicy(versions=7)
         other.root.admin.lifecycle.resume("/documents")
-        recorded.assert_same(record_buckets(other.url, other.key, BUCKETS), AFTER_RECOVERY)
+        recorded.assert_same(record_buckets(other.url, other.key, BUCKETS), AFTER_BUCKET_RESTORE)
         other.assert_reads(stored)
 
     with subtests.test("under other names"):
@@ -91,7 +91,7 @@ def test_buckets_come_back_complete(store: Store, other: Store, operator: Operat
         store.root.remove("/assets", recursive=True)  # leaves its policy
         operator.restore_buckets(store.cluster, ["documents", "paused", "assets"]).run()
         store.root.admin.lifecycle.resume("/documents")
-        recorded.assert_same(record_buckets(store.url, store.key, BUCKETS), AFTER_RECOVERY)
+        recorded.assert_same(record_buckets(store.url, store.key, BUCKETS), AFTER_BUCKET_RESTORE)
         store.assert_reads(stored)
 
     # Only the first backup has this version.
@@ -186,30 +186,42 @@ def test_buckets_are_restored_from_backups_of_earlier_releases(release: str, oth
     assert version.version_id != "null"
     assert (found["ObjectLockMode"], found["Body"].read()) == ("COMPLIANCE", CONTENTS["/locked/compliance"])
     if "format_6" in facts:
-        other.restore(tmp_path / "backup", "/versioned", to="/recorded")
-        assert "arn:aws:s3:::recorded/inbox/*" in other.s3.get_bucket_policy(Bucket="recorded")["Policy"]
+        done = other.restore(tmp_path / "backup", "/versioned", to="/recorded")
+        assert "arn:aws:s3:::recorded/inbox/*" in "".join(done.notes)
         oldest = facts["format_6"]["versions"][-1]["version_id"]
         assert other.s3.get_object(Bucket="recorded", Key="file", VersionId=oldest)["Body"].read() == b"version 0"
 
 
-def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Path) -> None:
-    store.versioned_bucket("private")
-    saved = store.put("private", "key", b"secret", ACL="public-read")
-    store.root.admin.cluster.set_settings({"ignore_public_acls": 1})
-    try:
-        assert store.anonymous_status("/private/key") == 403
-        store.back_up(tmp_path / "b")
-    finally:
-        store.root.admin.cluster.set_settings({"ignore_public_acls": 0})
-    other.root.shares.create("/", public=True)
+def test_restore_of_a_part_publishes_nothing(store: Store, other: Store, tmp_path: Path) -> None:
+    store.versioned_bucket("site")
+    saved = [store.put("site", "acl", data, ACL="public-read") for data in (b"old", b"new")]
+    saved += [store.put("site", key, b"data") for key in ("shared/key", "allowed/key")]
+    store.root.shares.create("/site/shared", public=True, listing=False)
+    allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::site/allowed/*"}
+    store.s3.put_bucket_policy(Bucket="site", Policy=json.dumps({"Version": "2012-10-17", "Statement": [allow]}))
+    keys = ["acl", f"acl?versionId={saved[0].version_id}", "shared/key", "allowed/key"]
+    assert {store.anonymous_status(f"/site/{version.key}") for version in saved} == {200}
+    store.back_up(tmp_path / "b")
 
+    other.root.shares.create("/", public=True)
     with pytest.raises(errors.Conflict, match="would publish restored files") as rejected:
-        other.restore(tmp_path / "b", "/private")
-    assert not other.root.exists("/private")
+        other.restore(tmp_path / "b", "/site")
+    assert not other.root.exists("/site")
     other.root.shares.delete(rejected.value.detail.split("`")[1].removeprefix("raftfs share delete "))
-    assert "1 public-read ACL (/private/key)" in other.restore(tmp_path / "b", "/private").notes[0]
-    assert other.anonymous_status("/private/key") == 403
-    other.assert_reads([saved])
+
+    for cluster, target in [(other, "site"), (store, "site-old"), (other, "site/files")]:
+        notes = cluster.restore(tmp_path / "b", "/site", to=f"/{target}").notes
+        assert {cluster.anonymous_status(f"/{target}/{key}") for key in keys} == {403}
+        listed = "\n".join(note for note in notes if note.startswith("left private: "))
+        assert f"`raftfs share create /{target}/shared --public --no-listing`" in listed
+        assert f"arn:aws:s3:::{target}/allowed/*" in listed
+        assert f"1 path (/{target}/acl)" in listed
+    other.assert_reads(saved)
+
+    # The cluster still has the share and the policy, but they do not apply to the copy.
+    assert "left private" not in "".join(store.restore(tmp_path / "b", "/site/shared/key").notes)
+    notes = store.restore(tmp_path / "b", "/site/shared/key", to="/site-old/copy").notes
+    assert "left private: /site-old/copy, to which the public share of /site/shared applied" in notes
 
 
 def test_the_clusters_rules_and_policies_delete_nothing(store: Store, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.issuer import Issuer
 from tests.support.small_disks import DISK_BYTES, small_disk
-from tests.system.recovery.exclusions import AFTER_IMPORT, AFTER_RECOVERY
+from tests.system.recovery.exclusions import AFTER_BUCKET_RESTORE, AFTER_IMPORT, AFTER_RECOVERY
 from tests.system.recovery.procedures import Command, Operator
 from tests.system.recovery.responses import Responses
 from tests.system.recovery.s3_applications import BUCKETS
@@ -171,7 +171,7 @@ def test_interrupted_restore_of_buckets(source: Source, target: LocalCluster, op
     restore.run()
     operator.resume_rules(target).run()
     recorded = record_buckets(site.cluster.url_of("s3"), site.owner, BUCKETS)
-    recorded.assert_same(record_buckets(target.url_of("s3"), owner, BUCKETS), AFTER_RECOVERY)
+    recorded.assert_same(record_buckets(target.url_of("s3"), owner, BUCKETS), AFTER_BUCKET_RESTORE)
     s3 = owner.client(target.url_of("s3"))
     assert s3.get_object(Bucket="other", Key="file")["Body"].read() == b"stays"
     for version in site.application.stored.values():

@@ -73,13 +73,6 @@ def test_cluster_restore_never_publishes_what_a_snapshot_had_public(target: Stor
     assert list_readable(target) == ["/blocked/folder/", "/blocked/key", "/open/public"]
 
 
-def test_bucket_restore_writes_the_block_first(target: Store, directory: Path) -> None:
-    first = target.root.revision()
-    target.restore(directory, "/blocked")
-    assert list_readable(target) == []
-    assert list_flagged_without_block(target, first) == set()
-
-
 @pytest.mark.parametrize("path", ["/", "/open"])
 def test_cluster_restore_rejects_a_public_cluster(target: Store, directory: Path, path: str) -> None:
     if path != "/":

@@ -1,17 +1,16 @@
 """The configuration that one bucket of a backup gets in a running cluster, and what in that cluster would harm it."""
 
 import time
-from typing import Any, Final
+from typing import Final
 
 from raftfs.common import paths
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.format_1 import build_bucket_record
 from raftfs.copying.backup.archive.manifest import DirectoryLine
 from raftfs.copying.backup.tree_comparison import Root
-from raftfs.copying.portable.configuration import NOUNS, ignores_public_acls
+from raftfs.copying.portable.configuration import NOUNS
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.models.bucket_policy import with_bucket_name
-from raftfs.models.configuration import Configuration, HistoryPolicyRecord, PathRecord, PublicShareRecord, Section
+from raftfs.models.configuration import Configuration, HistoryPolicyRecord, PathRecord, Section
 from raftfs.models.lifecycle import LifecycleRule
 
 SURROUNDING_SECTIONS: Final[tuple[Section, ...]] = ("settings", "history_policies", "rules", "public_shares", "quotas")
@@ -22,7 +21,7 @@ def bucket_configuration(
     contents: BackupContents, line: DirectoryLine, root: Root, cluster: Configuration, omissions: Omissions
 ) -> Configuration:
     """Return the backup's records at and below the bucket ``line``, moved to its target. It has nothing that applies to
-    other paths of the ``cluster``."""
+    other paths of the ``cluster``, and nothing that publishes."""
     whole = contents.configuration
     # The configuration was read a moment after the tree, so it can lack the bucket.
     found_buckets = _relocate(whole.buckets, root) or _relocate([build_bucket_record(line, Omissions())], root)
@@ -30,7 +29,7 @@ def bucket_configuration(
     inherited = _root_policy(whole)
     if inherited not in (None, _root_policy(cluster)) and all(one.path != root.target for one in policies):
         policies.append(inherited.model_copy(update={"path": root.target}))
-    for section in ("rules", "public_shares", "quotas"):
+    for section in ("rules", "quotas"):
         present = {one.key for one in getattr(cluster, section) or ()}
         for record in getattr(whole, section) or ():
             if record.path == paths.ROOT and record.key not in present:
@@ -40,44 +39,16 @@ def bucket_configuration(
         locks=_relocate(whole.locks, root),
         history_policies=policies,
         rules=_relocate(whole.rules, root),
-        public_shares=_relocate(whole.public_shares, root),
         quotas=_relocate(whole.quotas, root),
     )
 
 
 def _relocate[Record: PathRecord](records: list[Record] | None, root: Root) -> list[Record]:
-    moved = []
-    for record in records or ():
-        if (path := root.relocate(record.path)) is None:
-            continue
-        changes: dict[str, Any] = {"path": path}
-        if isinstance(record, PublicShareRecord) and record.policy is not None and root.target != root.top:
-            changes["policy"] = with_bucket_name(record.policy, root.top[1:], root.target[1:])
-        moved.append(record.model_copy(update=changes))
-    return moved
+    return [one.model_copy(update={"path": path}) for one in records or () if (path := root.relocate(one.path))]
 
 
 def _root_policy(configuration: Configuration) -> HistoryPolicyRecord | None:
     return next((one for one in configuration.history_policies or () if one.path == paths.ROOT), None)
-
-
-def describe_exposure(target: str, wanted: Configuration, backup: Configuration, cluster: Configuration) -> list[str]:
-    """Describe the cluster's public shares that would publish more at and below ``target`` than was public. Before
-    data format 10, a share stays at its path when its bucket is deleted."""
-    known = [*(wanted.public_shares or ()), *(one for one in backup.public_shares or () if one.path == paths.ROOT)]
-    if ignores_public_acls(backup) and not ignores_public_acls(cluster):
-        known = [one for one in known if not one.suspended]
-    allowed = {(one.path, one.policy, one.listing) for one in known if one.version is None}
-    found = []
-    for share in cluster.public_shares or ():
-        applies = share.path == paths.ROOT or paths.is_inside(share.path, target)
-        if applies and (share.path, share.policy, share.listing) not in allowed:
-            what = "public share" if share.policy is None else "bucket policy"
-            found.append(
-                f"the {what} of {share.path}, which the backup lacks, would publish restored files: remove it with "
-                f"`raftfs share delete {share.share_name}`"
-            )
-    return found
 
 
 def describe_replaced_policies(wanted: Configuration, cluster: Configuration) -> list[str]:

@@ -18,11 +18,11 @@ from raftfs.client.threads import run_in_thread
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.contents import BackupContents
-from raftfs.copying.backup.archive.format_1 import build_bucket_record
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine, VersionLine
 from raftfs.copying.backup.restoring import bucket_configuration
-from raftfs.copying.backup.restoring.configuration_restore import describe_paused_rules, describe_revived_access
+from raftfs.copying.backup.restoring.configuration_restore import describe_paused_rules
 from raftfs.copying.backup.restoring.file_restore import Existing
+from raftfs.copying.backup.restoring.public_access import describe_exposure
 from raftfs.copying.backup.restoring.version_restore import (
     NOT_KEPT,
     WITHOUT_HISTORY,
@@ -35,7 +35,6 @@ from raftfs.copying.backup.restoring.version_restore import (
     warn_of_compliance_mode,
 )
 from raftfs.copying.backup.tree_comparison import Mismatches, Root, current_tree, matches_backup, pair_with_cluster
-from raftfs.copying.portable.configuration import ignores_public_acls
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import prepare_for_data, skip_counters, write_configuration
 from raftfs.copying.portable.omissions import Omissions
@@ -73,7 +72,6 @@ class BucketRestore:
         self._mark = f"{contents.info.name} {root.top}"
         self._is_resumed = False
         self._with_locks = options.object_lock is not False
-        self._with_acls = True  # False if a restriction that limited them is not in force here
         self._configuration = Configuration()
         self._files = 0
         self._longest_history = 0
@@ -99,7 +97,7 @@ class BucketRestore:
             for line in lines:
                 if (path := self._root.relocate(line.path)) is not None:
                     is_inside = True
-                    yield replace(line, path=path, public=line.public and self._with_acls)
+                    yield replace(line, path=path, public=False)
                 elif is_inside:
                     return
 
@@ -110,7 +108,7 @@ class BucketRestore:
                 yield [self._relocate_version(line, path) for line in history]
 
     def _relocate_version(self, line: VersionLine, path: str) -> VersionLine:
-        return replace(line, record=replace(line.record, path=path, public=line.record.public and self._with_acls))
+        return replace(line, record=replace(line.record, path=path, public=False))
 
     def _histories(self) -> Iterator[list[VersionLine]]:
         for history in self._all_histories():
@@ -150,10 +148,9 @@ class BucketRestore:
 
         cluster = await read_configuration(self._client, Omissions(), bucket_configuration.SURROUNDING_SECTIONS)
         self._choose_configuration(replace(line, path=top), cluster)
-        backup = self._contents.configuration
         obstacles = bucket_configuration.describe_due_rules(target, await run_in_thread(self._measure), cluster)
+        obstacles += describe_exposure(target, self._configuration, cluster)
         if not self._is_resumed:
-            obstacles += bucket_configuration.describe_exposure(target, self._configuration, backup, cluster)
             obstacles += bucket_configuration.describe_replaced_policies(self._configuration, cluster)
         if obstacles:
             raise Conflict(f"{'; '.join(obstacles)}. Nothing was written", outcome="not_applied")
@@ -176,12 +173,6 @@ class BucketRestore:
                 self._omissions.add("object lock configuration", self._why_no_locks, lock.path)
             wanted = wanted.model_copy(update={"locks": []})
         self._configuration = wanted
-
-        malformed = Omissions()
-        build_bucket_record(line, malformed)
-        was_ignored = ignores_public_acls(self._contents.configuration)
-        if malformed or (was_ignored and not ignores_public_acls(cluster)):
-            self._with_acls = False
 
     @property
     def _why_no_locks(self) -> str:
@@ -206,17 +197,13 @@ class BucketRestore:
         if self._with_locks:
             await run_in_thread(warn_of_compliance_mode, (line for history in self._histories() for line in history))
         await self._create_bucket()
-        await self._prepare_for_data(Configuration(buckets=self._configuration.buckets))  # directories can be public
         await self._restore_directories()
         await self._prepare_for_data(self._configuration)
         await self._restore_current_files(Tally(report, self.size, self._files))
         await self._restore_histories()
         await self._count_versions()
         await self._verify_tree()
-        made = await write_configuration(
-            self._client, self._configuration, self._omissions, replace=True, pause_rules=True
-        )
-        self.notes += describe_revived_access(made)
+        await write_configuration(self._client, self._configuration, self._omissions, replace=True, pause_rules=True)
         self.notes += await describe_paused_rules(self._client, self._root.target)
         self.written += await self._restore_directories()  # again, because adding entries has changed their times
         if not (self._failed.errors or self._has_unresolved_conflicts):
@@ -237,7 +224,7 @@ class BucketRestore:
         line = await run_in_thread(self._first_entry)
         assert isinstance(line, DirectoryLine), "``inspect_cluster`` has checked it"
         async with VersionWriter(self._client) as writer:
-            await writer.add_directory(replace(line.record(), metadata={UNFINISHED_KEY: self._mark}, public=False))
+            await writer.add_directory(replace(line.record(), metadata={UNFINISHED_KEY: self._mark}))
 
     async def _restore_directories(self) -> int:
         """Write the directories in the bucket, and return their number."""
@@ -253,7 +240,7 @@ class BucketRestore:
         early = wanted.model_copy(update={"buckets": silent})
         rejected = Omissions()
         await prepare_for_data(self._client, early, rejected, replace=True)
-        if rejected:  # versions might not last, or become public
+        if rejected:  # versions might not last
             raise Conflict(
                 f"the cluster has rejected {'; '.join(rejected.lines())}. Once that is resolved, repeat the restore"
             )
@@ -316,12 +303,8 @@ class BucketRestore:
                 yield [_as_noncurrent(as_version(line))]
 
     def _report_omitted_parts(self) -> None:
-        if self._options.history and self._with_locks and self._with_acls:
+        if self._options.history and self._with_locks:
             return
-        reason = "the restriction that limited it is not in force in this cluster"
-        for line in self._contents.entries():
-            if line.public and not self._with_acls and self._root.relocate(line.path):
-                self._omissions.add("public-read ACL", reason, line.path)
         for history in self._all_histories():
             path = history[0].path
             if not self._options.history:

@@ -22,12 +22,12 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, FileLine, VersionLine
 from raftfs.copying.backup.progress_snapshots import UNFINISHED_RESTORE, UNFINISHED_SNAPSHOTS
-from raftfs.copying.backup.restoring.bucket_configuration import describe_exposure
 from raftfs.copying.backup.restoring.configuration_restore import (
     describe_paused_rules,
     describe_revived_access,
     restore_access,
 )
+from raftfs.copying.backup.restoring.public_access import describe_exposure
 from raftfs.copying.backup.restoring.tree_replay import TreeReplay
 from raftfs.copying.backup.restoring.version_restore import (
     NOT_KEPT,
@@ -140,9 +140,8 @@ class ClusterRestore:
         return self._is_empty or self._is_unfinished or is_complete
 
     async def _require_no_other_shares(self) -> None:
-        backup = self._contents.configuration
         cluster = await read_configuration(self._client, Omissions(), ("settings", "public_shares"))
-        if obstacles := describe_exposure(paths.ROOT, backup, backup, cluster):
+        if obstacles := describe_exposure(paths.ROOT, self._contents.configuration, cluster):
             raise Conflict(f"{'; '.join(obstacles)}. Nothing was written", outcome="not_applied")
 
     def _index_current_entries(self) -> None:

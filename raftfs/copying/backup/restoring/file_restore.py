@@ -169,8 +169,6 @@ class FileRestore:
             self._keeps_authors = True
         elif item.author is not None and self._is_full:
             self._omissions.add("author", "that requires admin:/", pair.path)
-        if item.public:  # the cluster may lack the restrictions that limited it
-            self._omissions.add("public-read ACL", "only a complete restore makes anything public", pair.path)
         if isinstance(item, DirectoryLine):
             self._buckets.preview(pair.path, item, pair.in_cluster)
             self._has_directory_times |= MTIME in item.metadata

@@ -139,7 +139,7 @@ class RestoreCluster(Action):
 
 @dataclass(frozen=True)
 class RestoreBucket(Action):
-    """Restores a bucket from the backup to an unused name, with its public access, but without its links."""
+    """Restores a bucket from the backup to an unused name, with its restrictions, but without any access."""
 
     weight = 3
     source: str
@@ -155,16 +155,4 @@ class RestoreBucket(Action):
         directory, saved = episode.backup
         model = episode.model
         episode.site.command("backup", "restore", directory, "--path", self.source, "--to", self.target, "-q").expect()
-
-        keeps_acls = model.ignores_acls or not saved.ignores_acls  # never without the setting that suspended them
         model.restrictions[self.target] = saved.restrictions_at(self.source)
-        if self.source in saved.policies:
-            model.policies[self.target] = set(saved.policies[self.source])
-        for share in saved.shares.values():
-            if is_within(share.path, self.source) and (keeps_acls or not share.counts_as_acl):
-                model.shares[self._relocate(share.path)] = share._replace(path=self._relocate(share.path))
-        if keeps_acls:
-            model.acls |= {self._relocate(path) for path in saved.acls if is_within(path, self.source)}
-
-    def _relocate(self, path: str) -> str:
-        return self.target + path.removeprefix(self.source)
