@@ -62,6 +62,13 @@ def test_options_and_headers_of_members_apply(s3: Any, bucket: str) -> None:
     assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == [{"Key": "a", "Value": "b"}]
 
 
+def test_padded_gzip_with_binary_attributes_is_extracted(s3: Any, bucket: str) -> None:
+    """bsdtar, the tar of macOS, writes both."""
+    body = gzip.compress(archive(member("k", size=3, pax_headers={"SCHILY.xattr.a": "\udcff"})))
+    upload(s3, bucket, body + bytes(-len(body) % 10_240))
+    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"xxx"
+
+
 def test_members_get_the_requested_lock(s3: Any) -> None:
     s3.create_bucket(Bucket="snowball-locked", ObjectLockEnabledForBucket=True)
     body = archive(member("d", type=tarfile.DIRTYPE), member("d/k"))
@@ -80,11 +87,14 @@ def test_invalid_archive_stores_nothing(s3: Any, bucket: str) -> None:
         (good + archive(member("k", pax_headers={"minio.metadata.Content-Type": "a/b\r\nc: d"})), "invalid header"),
         (good + archive(member("k", pax_headers={"comment": "x" * 20_000})), "too long"),
         (good + good[:1000], "truncated"),
-        (good + b"?" + good[1:], "bad checksum"),
+        (good + b"?" + good[1:], "at offset 1536 is corrupt"),
         (good + bytes(512) + good, "at offset 1536"),
         (gzip.compress(good)[:-4], "truncated"),
         (gzip.compress(good)[:-8] + bytes(8), "incorrect data check"),
-        (b"\xff\x06\x00\x00S2sTwO", "Snappy or S2"),
+        (good + member("k", pax_headers={"a": "b"}).tobuf()[:1024] * 1000 + good, "too long"),
+        (good + member("k", pax_headers={"a": "b"}).tobuf()[:1024], "not a valid tar"),
+        (good + member("\udcff").tobuf(tarfile.GNU_FORMAT), "can't encode"),
+        (b"\xff\x06\x00\x00S2sTwO", "not a valid tar or tar.gz archive"),
     ]:
         with pytest.raises(ClientError, match=message):
             upload(s3, bucket, body)
