@@ -3,6 +3,9 @@
 A streaming reader must find the end of each entry without the central directory. An entry is therefore either stored,
 with its size and CRC up front, or, if the CRC is not yet known, written as a self-terminating deflate stream. That
 stream consists of uncompressed blocks, so it costs almost no CPU time.
+
+``zipfile`` cannot replace this. It writes ZIP64 descriptors from 2 GiB on, and Java 17's streaming reader rejects those
+below 4 GiB. It also holds 1,037 bytes per entry instead of 41, and needs three times the CPU time for small files.
 """
 
 import stat

@@ -83,8 +83,8 @@ def test_more_than_65535_entries_use_zip64(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("size", [2**32 - 1000, 2**32 + 1000])  # the first is too large only with its block headers
-def test_entry_around_4_gib_uses_zip64(size: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("size", [2**31 + 1000, 2**32 - 1000, 2**32 + 1000])  # block headers take the second over 4 GiB
+def test_entry_of_several_gib_is_read_from_a_stream(size: int, tmp_path: Path) -> None:
     writer, zeros, path = ZipWriter(), bytes(CHUNK_BYTES), tmp_path / "large.zip"
     with path.open("wb") as file:
         file.write(writer.start_entry(ZipEntry("large", size, 0)))
