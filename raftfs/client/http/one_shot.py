@@ -1,8 +1,10 @@
 """Reads one small file or directory listing over a raw socket, for a process that does nothing else.
 
 Importing ``AsyncClient`` takes ten times as long as such a request. This module makes one attempt and accepts only the
-simplest response. Otherwise it returns None, and the caller falls back to ``AsyncClient``, which handles retries, TLS
+simplest response. Otherwise it returns None, and the caller falls back to ``AsyncClient``, which handles retries
 and errors. It must never return different data than ``AsyncClient`` would.
+
+Importing ``http.client`` would add a third to the imports of such a process.
 """
 
 import json
@@ -11,6 +13,7 @@ import re
 import socket
 import time
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftfs import limits
@@ -20,11 +23,12 @@ from raftfs.common.net.tokens import read_token
 from raftfs.common.protocol.headers import LIBRARY_USER_AGENT
 from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import ConfigError
+lazy from raftfs.common.net.tls import client_context
 
 ANSWER_HEAD_BYTES_MAX: Final = 128 * 1024  # all headers of a node's response together
 CLIENT_PLAIN_S_MAX: Final = 1.0  # to read a small file over a bare socket; after that, the full client reads it
 
-_ENDPOINT: Final = re.compile(r"http://([a-z0-9][a-z0-9.-]*):([0-9]{1,5})/?")
+_ENDPOINT: Final = re.compile(r"(https?)://([a-z0-9][a-z0-9.-]*):([0-9]{1,5})/?")
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost")  # tokens are never sent to other hosts without TLS
 _TLS_VARIABLES: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
 _HEADER: Final = re.compile(rb"([A-Za-z0-9-]+): ([ -~]*)")
@@ -43,9 +47,11 @@ class ShortListingEntry(NamedTuple):
 
 
 class _Server(NamedTuple):
+    scheme: str
     host: str
     port: str
     token: str | None
+    tls_files: tuple[str | None, ...]  # the CA, the client's certificate and its key
 
 
 def try_read(path: str, endpoints: str | None = None, connection: str | None = None) -> bytes | None:
@@ -69,7 +75,7 @@ def try_list(path: str, endpoints: str | None = None, connection: str | None = N
 
 
 def _choose_server(endpoints: str | None, name: str | None) -> _Server | None:
-    """Return the server and the token that ``AsyncClient`` would use first, or None if that needs TLS or a sign-in."""
+    """Return the server and the token that ``AsyncClient`` would use first, or None if that is not simple."""
     if endpoints is not None and "://" not in endpoints:
         return None
     try:
@@ -81,17 +87,25 @@ def _choose_server(endpoints: str | None, name: str | None) -> _Server | None:
         urls = tuple(endpoints.split(","))
         token = redact(os.environ.get(environment.TOKEN_VARIABLE))
         jwt = redact(os.environ.get(environment.JWT_VARIABLE))
-        has_tls_files = any(map(os.environ.get, _TLS_VARIABLES))
+        tls_files = tuple(os.environ.get(name) or None for name in _TLS_VARIABLES)
     else:
         urls = saved.endpoints
         token = redact(saved.token)
         jwt = redact(saved.jwt)
-        has_tls_files = any((saved.ca, saved.cert, saved.key))
-    servers = [_Server(found[1], found[2], token) for url in urls if (found := _ENDPOINT.fullmatch(url.strip()))]
-    exposed = token and any(server.host not in _LOOPBACK_HOSTS for server in servers)
-    if len(servers) < len(urls) or exposed or has_tls_files:
+        tls_files = (saved.ca, saved.cert, saved.key)
+    matches = [found for url in urls if (found := _ENDPOINT.fullmatch(url.strip()))]
+    if len(matches) < len(urls):
         return None
-    if not token and (jwt or _has_session_without_tls()):
+    servers = [_Server(found[1], found[2], found[3], token, tls_files) for found in matches]
+    plain_hosts = [server.host for server in servers if server.scheme == "http"]
+    if plain_hosts and any(tls_files):
+        return None
+    if token and any(host not in _LOOPBACK_HOSTS for host in plain_hosts):
+        return None
+    _, cert, key = tls_files
+    if key and not cert:
+        return None
+    if not token and (jwt or _may_have_session(servers)):
         return None
     return servers[0]
 
@@ -105,7 +119,7 @@ def _try_get(
     try:
         token = read_token(server.token) if server.token else None
         head = _encode_request(to_target(path) + query, f"{server.host}:{server.port}", token)
-        with socket.create_connection((server.host, int(server.port)), CLIENT_PLAIN_S_MAX) as connection:
+        with _connect(server) as connection:
             ends_s = time.monotonic() + CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
             connection.sendall(head)
             return _receive_body(connection, required, ends_s)
@@ -113,9 +127,22 @@ def _try_get(
         return None
 
 
-def _has_session_without_tls() -> bool:
-    """Return True if a stored session may apply to one of the endpoints that this module supports."""
-    return any(url.startswith("http://") for session in stored_sessions.load_all() for url in session.endpoints)
+def _connect(server: _Server) -> socket.socket:
+    """Raises OSError, also for a certificate that is not trusted."""
+    address = (server.host, int(server.port))
+    if server.scheme == "http":
+        return socket.create_connection(address, CLIENT_PLAIN_S_MAX)
+    ca, cert, key = (None if name is None else Path(name) for name in server.tls_files)
+    context = client_context(ca, cert, key)
+    with socket.create_connection(address, CLIENT_PLAIN_S_MAX) as plain:
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or the request waits for the handshake's ACK
+        return context.wrap_socket(plain, server_hostname=server.host)
+
+
+def _may_have_session(servers: list[_Server]) -> bool:
+    """Return True if a stored session may apply to one of these servers."""
+    schemes = tuple(f"{server.scheme}://" for server in servers)
+    return any(url.startswith(schemes) for session in stored_sessions.load_all() for url in session.endpoints)
 
 
 def _encode_request(target: str, address: str, token: str | None) -> bytes:

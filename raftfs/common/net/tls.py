@@ -6,8 +6,6 @@ disabled. Established connections are not verified again. If the new files are i
 context stays in use.
 """
 
-import asyncio
-import hashlib
 import logging
 import os
 import re
@@ -19,12 +17,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from time import time
 from typing import Final, NamedTuple, Protocol, TypeAlias
+lazy import asyncio
+lazy import hashlib
 
-from raftfs.common.net.tls_trial import Use, find_handshake_failure
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S
 lazy from raftfs.common.net.certificates import read_issuers, read_own_chain
+lazy from raftfs.common.net.tls_trial import Use, find_handshake_failure
+lazy from raftfs.common.thread_pool import to_thread
 
 log = logging.getLogger(__name__)
 

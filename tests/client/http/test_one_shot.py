@@ -9,6 +9,7 @@ from raftfs import Client, limits
 from raftfs.client import stored_sessions
 from raftfs.client.http import one_shot
 from raftfs.client.http.one_shot import ANSWER_HEAD_BYTES_MAX, CLIENT_PLAIN_S_MAX
+from raftfs.testing import LocalCluster
 from tests.support.scripted_server import ScriptedServer, problem, raw
 
 TOKEN = "raftfs_" + 43 * "x"
@@ -120,6 +121,17 @@ def test_falls_back_for_an_unusual_response(scripted_aside: ScriptedServer, answ
     assert len(scripted_aside.seen) == 1
 
 
+@pytest.mark.cluster
+def test_reads_over_tls_only_from_a_trusted_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    with LocalCluster(nodes=1, tls=True, auth=True) as cluster, cluster.client() as fs:
+        fs.write("/f", b"hello")
+        monkeypatch.setenv("RAFTFS_TOKEN", f"@{cluster.token}")
+        assert one_shot.try_read("/f", cluster.url) is None
+        monkeypatch.setenv("RAFTFS_CA", str(cluster.ca))
+        assert one_shot.try_read("/f", cluster.url) == b"hello"
+        assert one_shot.try_list("/", cluster.url) == [("/f", "f", "file")]
+
+
 def test_falls_back_for_an_error_response(scripted_aside: ScriptedServer) -> None:
     scripted_aside.play(problem(503, "unavailable"))
     assert one_shot.try_read("/f", scripted_aside.url) is None
@@ -142,7 +154,9 @@ def test_malformed_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatch
     [
         ("RAFTFS_TOKEN", TOKEN, "http://127.0.0.2:{port}"),  # one_shot does not decide whether this host is safe
         ("RAFTFS_CA", "ca.pem", "http://127.0.0.2:{port}"),
-        ("RAFTFS_TOKEN", "", "https://127.0.0.2:{port}"),
+        ("RAFTFS_CA", "missing.pem", "https://127.0.0.2:{port}"),
+        ("RAFTFS_KEY", "key.pem", "https://127.0.0.2:{port}"),
+        ("RAFTFS_TOKEN", TOKEN, "https://127.0.0.2:{port},http://127.0.0.2:{port}"),
         ("RAFTFS_TOKEN", "", "http://user@127.0.0.2:{port}"),
         ("RAFTFS_TOKEN", "", "http://127.0.0.2:{port}/?x"),
         ("RAFTFS_TOKEN", "", "http://127.0.0.2:{port},ftp://127.0.0.2:{port}"),
