@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final
 
 import typer
 lazy from pydantic import BaseModel, ValidationError
+lazy from rich.cells import cell_len
 
 from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.common.client_only import explain_import_error
@@ -136,15 +137,20 @@ def say(line: str) -> None:
 def align_columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
     """Return the rows as lines with aligned columns. ``right`` holds the indexes of the right-aligned columns."""
     texts = [[str(cell) for cell in row] for row in rows]
-    widths = [max(map(len, column)) for column in zip(*texts, strict=True)]
+    widths = [max(map(_width, column)) for column in zip(*texts, strict=True)]
     flush_right = set(right)
-    return [
-        "  ".join(
-            cell.rjust(width) if number in flush_right else cell.ljust(width)
-            for number, (cell, width) in enumerate(zip(row, widths, strict=True))
-        ).rstrip()
-        for row in texts
-    ]
+    lines = []
+    for row in texts:
+        cells = []
+        for number, (cell, width) in enumerate(zip(row, widths, strict=True)):
+            padding = " " * (width - _width(cell))
+            cells.append(padding + cell if number in flush_right else cell + padding)
+        lines.append("  ".join(cells).rstrip())
+    return lines
+
+
+def _width(text: str) -> int:
+    return len(text) if text.isascii() else cell_len(text)  # most commands then need not import rich
 
 
 def format_table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
