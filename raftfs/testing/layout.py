@@ -15,14 +15,14 @@ import secrets
 import shlex
 import textwrap
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import psutil
 import tomli_w
 
-from raftfs.client.procfs import command_of, directory_of, holder_of
 from raftfs.common.net.tokens import digest_of, read_or_create_token
 from raftfs.common.wording import plural
 from raftfs.common.workers import WORKERS_VARIABLE
@@ -231,13 +231,17 @@ class ClusterLayout:
     @staticmethod
     def describe_port_owner(port: int) -> str:
         """Return a message for users that names the program using a port and says how to stop it."""
-        pid = holder_of(port)
-        if pid is None:
-            return "another program: stop that program"
-        home = directory_of(pid)  # each server runs in its own directory
-        if home is not None and ClusterLayout.exists(home.parent):
-            return f"the cluster in {home.parent}: stop it with `raftfs dev down {format_dir_option(home.parent)}`"
-        return f"`{textwrap.shorten(command_of(pid), _COMMAND_CHARS_MAX)}`: stop it with `kill {pid}`"
+        with suppress(psutil.Error):  # it has exited, or belongs to another user
+            for found in psutil.net_connections("tcp"):
+                if found.pid is None or not found.laddr or found.laddr.port != port:
+                    continue
+                process = psutil.Process(found.pid)
+                top = Path(process.cwd()).parent  # each server runs in its own directory
+                if ClusterLayout.exists(top):
+                    return f"the cluster in {top}: stop it with `raftfs dev down {format_dir_option(top)}`"
+                command = textwrap.shorten(" ".join(process.cmdline()), _COMMAND_CHARS_MAX)
+                return f"`{command}`: stop it with `kill {found.pid}`"
+        return "another program: stop that program"
 
     @staticmethod
     def exists(directory: Path) -> bool:

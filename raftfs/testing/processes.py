@@ -15,9 +15,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
+
 import raftfs.errors
 from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, JWT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
-from raftfs.client.procfs import Stat, ask_ps, child_pids
 from raftfs.common.disk.private_files import open_private
 from raftfs.common.net.tokens import absolute_token_reference
 from raftfs.common.redaction import RedactedDict
@@ -26,6 +27,7 @@ _PACKAGE_PARENT = Path(raftfs.errors.__file__).resolve().parents[1]
 """The directory that contains the package ``raftfs``: site-packages, or the top of a source tree."""
 
 _POLL_S = 0.01
+_EXITED = (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
 _PATH_VARIABLES = (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE)
 
 
@@ -56,8 +58,12 @@ class Process:
     @classmethod
     def find(cls, pid: int) -> Process | None:
         """Return the running process with this pid, or None if there is none or only a zombie."""
-        stat = Stat.read(pid)
-        return None if stat is None or _has_exited(stat) else cls(pid, _process_start_identity(stat))
+        with contextlib.suppress(psutil.Error):
+            process = psutil.Process(pid)
+            # The main thread becomes a zombie first. The process holds its ports and locks until the others exit.
+            if process.status() not in _EXITED or process.num_threads() > 1:
+                return cls(pid, _process_start_identity(process))
+        return None
 
     @property
     def alive(self) -> bool:
@@ -66,8 +72,7 @@ class Process:
     @property
     def stopped(self) -> bool:
         """True if the process is suspended by SIGSTOP."""
-        stat = Stat.read(self.pid)
-        return stat is not None and stat.state == "T" and _process_start_identity(stat) == self.started
+        return _status_of(self.pid) == psutil.STATUS_STOPPED and self.alive
 
     def send(self, number: int) -> bool:
         """Send a signal. Return False if the process has exited."""
@@ -80,7 +85,11 @@ class Process:
 
     def children(self) -> list[Process]:
         """Return the running child processes."""
-        found = (self.find(pid) for pid in child_pids(self.pid))
+        try:
+            pids = sorted(child.pid for child in psutil.Process(self.pid).children())
+        except psutil.NoSuchProcess:
+            return []
+        found = map(self.find, pids)
         return [child for child in found if child is not None]
 
     def freeze(self, timeout_s: float) -> bool:
@@ -88,7 +97,7 @@ class Process:
         treat the process as stopped, and wake it if its parent dies (see ``spawn``)."""
         self.send(signal.SIGSTOP)
         deadline = time.monotonic() + timeout_s
-        while any(thread.state not in "TXZ" for thread in Stat.read_threads(self.pid)) and self.alive:
+        while not thread_statuses(self.pid) <= {psutil.STATUS_STOPPED, *_EXITED} and self.alive:
             if time.monotonic() > deadline:
                 return False
             time.sleep(_POLL_S)
@@ -107,17 +116,11 @@ class Process:
 
     def rss_bytes(self) -> int:
         """Return the resident memory in bytes. Raise ProcessLookupError if the process has exited."""
-        if sys.platform == "darwin":
-            size = int(ask_ps(self.pid, "rss=") or 0) * 1024
-        else:
-            try:
-                pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
-            except OSError, IndexError:
-                pages = 0
-            size = pages * os.sysconf("SC_PAGE_SIZE")
-        if not self.alive:
-            raise ProcessLookupError(f"process {self.pid} has ended")
-        return size
+        with contextlib.suppress(psutil.NoSuchProcess):
+            size = psutil.Process(self.pid).memory_info().rss
+            if self.alive:
+                return size
+        raise ProcessLookupError(f"process {self.pid} has ended")
 
     def save(self, path: Path) -> None:
         path.write_text(json.dumps({"pid": self.pid, "started": self.started}) + "\n", encoding="utf-8")
@@ -132,17 +135,29 @@ class Process:
             return None
 
 
-def _has_exited(stat: Stat) -> bool:
-    # The main thread becomes a zombie first. The process holds its ports and locks until the other threads exit.
-    return stat.state in "ZX" and stat.threads <= 1
+def thread_statuses(pid: int) -> set[str]:
+    """Return the statuses of a process's threads. Only on Linux does a thread have one of its own."""
+    ids = [pid]
+    if sys.platform == "linux":
+        with contextlib.suppress(psutil.NoSuchProcess):
+            ids = [thread.id for thread in psutil.Process(pid).threads()]
+    return set(map(_status_of, ids))
 
 
-def _process_start_identity(stat: Stat) -> str:
-    """Return a process's start time: the boot id and clock ticks since boot, or on macOS the epoch seconds."""
+def _status_of(pid: int) -> str:
+    try:
+        return psutil.Process(pid).status()
+    except psutil.NoSuchProcess:
+        return psutil.STATUS_DEAD
+
+
+def _process_start_identity(process: psutil.Process) -> str:
+    """Return a process's start time in a form that survives a step of the clock."""
     if sys.platform == "darwin":
-        return str(stat.started)
+        return str(int(process.create_time()))
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    return f"{boot}:{stat.started}"
+    ticks = round((process.create_time() - psutil.boot_time()) * os.sysconf("SC_CLK_TCK"))
+    return f"{boot}:{ticks}"
 
 
 class ParentExitPipe:
@@ -188,10 +203,10 @@ def spawn(
             start_new_session=exit_pipe is None,
             process_group=None if exit_pipe is None else 0,
         )
-    stat = Stat.read(child.pid)
+    found = Process.find(child.pid)
     # From here on the process is tracked by pid and start time, so suppress the warning about an abandoned Popen.
     child.returncode = 0
-    return Process(child.pid, _process_start_identity(stat) if stat else "ended at once")
+    return found or Process(child.pid, "ended at once")
 
 
 def stop_processes(processes: Sequence[Process], timeout_s: float) -> None:

@@ -14,6 +14,7 @@ from tests.support.clusters import SMALL_RESERVE_BYTES
 SLOW_IMPORTS = {
     "aiohttp", "asyncio", "blake3", "cryptography", "dataclasses", "google_crc32c", "inspect", "msgspec", "multidict",
     "prometheus_client", "pydantic", "pysyncobj", "raftfs.server.api", "raftfs.copying.backup", "raftfs.server.chunks",
+    "psutil",
     "raftfs.client.doctor", "raftfs.config", "raftfs.server.consensus", "raftfs.server.frontend", "raftfs.common.http",
     "raftfs.models", "raftfs.server.service", "raftfs.server.state", "raftfs.testing", "rich", "ssl", "tomli_w",
     "typer", "uvloop", "wcmatch", "yarl",
@@ -86,6 +87,7 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
     config = {"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]}
     config["reserve_bytes"] = SMALL_RESERVE_BYTES
     assert SLOW_IMPORTS - slow_imports_of_server(tmp_path, "node", config) == {
+        "psutil",
         "raftfs.copying.backup",
         "raftfs.client.doctor",
         "raftfs.testing",

@@ -9,11 +9,11 @@ import sys
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import typer
+lazy import psutil
 
-from raftfs.client.procfs import Stat
 from raftfs.errors import ConfigError, LeaseLost
 from raftfs.limits import LEASE_MS_MAX, LEASE_MS_MIN, LEASE_S_DEFAULT
 from raftfs_cli import selection
@@ -147,13 +147,13 @@ class ProcessTree:
 
     def __init__(self) -> None:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        self._unrelated_pids = _children_of({os.getpid()}, Stat.read_all())
+        self._unrelated_pids = _children_of({os.getpid()}, _scan_processes())
 
     def reap_orphans(self, command_pid: int) -> None:
         """Reap adopted processes that have exited, except ``command_pid``, which asyncio waits for."""
-        processes = Stat.read_all()
+        processes = _scan_processes()
         for child in _children_of({os.getpid()}, processes) - self._unrelated_pids - {command_pid}:
-            if processes[child].state == "Z":
+            if processes[child].has_exited:
                 with contextlib.suppress(ChildProcessError):
                     os.waitpid(child, os.WNOHANG)
 
@@ -184,12 +184,13 @@ class ProcessTree:
         self.signal_all(signal.SIGINT)
 
     def _running_descendants(self) -> set[int]:
-        processes, found = Stat.read_all(), set[int]()
+        processes = _scan_processes()
+        found = set[int]()
         parents = _children_of({os.getpid()}, processes) - self._unrelated_pids
         while parents:
             found |= parents
             parents = _children_of(parents, processes)
-        return {child for child in found if processes[child].state not in "ZX"}
+        return {child for child in found if not processes[child].has_exited}
 
 
 def _try_send_signal(child: int, number: int) -> bool:
@@ -204,5 +205,21 @@ def _try_send_signal(child: int, number: int) -> bool:
     return True
 
 
-def _children_of(parents: set[int], processes: dict[int, Stat]) -> set[int]:
+class _ScannedProcess(NamedTuple):
+    parent: int
+    has_exited: bool
+
+
+def _scan_processes() -> dict[int, _ScannedProcess]:
+    """psutil's ``children`` would miss the descendants of a process that exits during the call."""
+    found = {}
+    for pid in psutil.pids():
+        with contextlib.suppress(psutil.Error):  # it has ended, or is hidden from this user
+            process = psutil.Process(pid)
+            has_exited = process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+            found[pid] = _ScannedProcess(process.ppid(), has_exited)
+    return found
+
+
+def _children_of(parents: set[int], processes: dict[int, _ScannedProcess]) -> set[int]:
     return {child for child, process in processes.items() if process.parent in parents}

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from raftfs.client import procfs
+import psutil
+
 from raftfs.testing.processes import raftfs_command
 from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, Object, expect, is_ready
 from tests.kubernetes.phases.provisioning import claim
@@ -106,7 +107,8 @@ async def shared_volume(scenario: KubernetesScenario) -> None:
 
         async def kill_mount() -> None:
             arguments = f":{directory} /run/raftfs-csi/"
-            (pid,) = [pid for pid in procfs.Stat.read_all() if arguments in procfs.command_of(pid)]
+            commands = {one.pid: " ".join(one.info["cmdline"] or ()) for one in psutil.process_iter(["cmdline"])}
+            (pid,) = [pid for pid, command in commands.items() if arguments in command]
             os.kill(pid, signal.SIGKILL)
 
         await workers.expect_eviction_after(kill_mount)

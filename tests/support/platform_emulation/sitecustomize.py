@@ -26,7 +26,7 @@ SYSTEM_VARIABLE = "RAFTFS_TEST_SYSTEM"
 SYSTEM = os.environ.get(SYSTEM_VARIABLE, sys.platform)
 TESTS = str(Path(__file__).parents[2])
 RUNS_TESTS = "pytest" in sys.orig_argv
-SERVER_MODULES = r"client\.procfs|dashboard|http|server|testing"
+SERVER_MODULES = r"dashboard|http|server|testing"
 EMULATED_MODULES = re.compile(rf"raftfs_cli\b|raftfs\b(?!\.({SERVER_MODULES})\b)" if RUNS_TESTS else "raftfs")
 NON_LINUX_NAMES = {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}}
 """Names that Linux lacks, each with a value that has the same effect here, or no effect."""

@@ -12,7 +12,9 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftfs.client.procfs import Stat
+import psutil
+
+from raftfs.testing.processes import thread_statuses
 
 HOUR_S = 3600
 DAY_S = 24 * HOUR_S
@@ -39,7 +41,7 @@ def cpu_time_s(pid: int) -> float:
 
 def _are_asleep(pids: Sequence[int]) -> bool:
     before_s = [cpu_time_s(pid) for pid in pids]
-    if any(thread.state != "S" for pid in pids for thread in Stat.read_threads(pid)):
+    if any(thread_statuses(pid) - {psutil.STATUS_SLEEPING, psutil.STATUS_DEAD} for pid in pids):
         return False
     return before_s == [cpu_time_s(pid) for pid in pids]
 

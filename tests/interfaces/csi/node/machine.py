@@ -6,15 +6,15 @@ import socket
 import subprocess
 import uuid
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import psutil
 from grpclib.client import Channel, UnaryUnaryMethod
 
 from raftfs import LocalCluster
-from raftfs.client import procfs
 from raftfs.interfaces.csi.existing_directories import local_volume_id
 from raftfs.interfaces.csi.node import messages
 from raftfs.interfaces.csi.node.rpc import Codec
@@ -88,8 +88,11 @@ class Machine:
         return self.processes.pop(program).wait()
 
     def mount_pid(self, volume: Volume) -> int | None:
-        children = [pid for pid, stat in procfs.Stat.read_all().items() if stat.parent == self.processes["mounter"].pid]
-        return next((pid for pid in children if volume.id in procfs.command_of(pid)), None)
+        for child in psutil.Process(self.processes["mounter"].pid).children():
+            with suppress(psutil.NoSuchProcess):
+                if volume.id in " ".join(child.cmdline()):
+                    return child.pid
+        return None
 
     def new_volume(self, *options: str) -> Volume:
         volume = Volume(f"pvc-{uuid.uuid4()}", "", list(options))
