@@ -5,7 +5,6 @@ import random
 import pytest
 
 from raftfs import limits
-from raftfs.interfaces.s3.operations import post_forms
 from raftfs.interfaces.webdav import properties, xml
 from raftfs.interfaces.webdav.conditions import IF_CONDITIONS_MAX, IfHeader
 from raftfs.interfaces.webdav.errors import DavError
@@ -63,7 +62,6 @@ def test_lock_is_effective_unless_an_earlier_one_conflicts_with_it() -> None:
         assert ActiveDavLocks._drop_conflicting_later_locks(found) == expected
 
 
-def test_many_locks_and_long_form_parameters_do_not_take_quadratic_time() -> None:
+def test_many_locks_do_not_take_quadratic_time() -> None:
     locks = [DavLock(f"/d/{number}", True, True, "", "", str(number), number) for number in range(limits.LEASES_MAX)]
     assert len(ActiveDavLocks._drop_conflicting_later_locks(locks)) == limits.LEASES_MAX
-    assert post_forms._PARAMETER_PATTERN.findall("a" * 10 * limits.S3_FORM_BYTES_MAX) == []

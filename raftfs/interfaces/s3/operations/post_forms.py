@@ -3,10 +3,8 @@
 import base64
 import binascii
 import json
-import re
 from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
-from email.message import Message
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -20,8 +18,9 @@ from raftfs.interfaces.s3.operations.objects import parse_tagging, put_object_fr
 from raftfs.interfaces.s3.protocol import attributes, lock_headers, xml
 from raftfs.interfaces.s3.protocol.documents import SCHEMAS
 from raftfs.interfaces.s3.protocol.errors import S3Error
+from raftfs.interfaces.s3.protocol.form_data import FormPart, decode_field, parse_form
 from raftfs.interfaces.s3.protocol.ignored_names import log_ignored
-from raftfs.interfaces.s3.protocol.request import S3Request, decode_text
+from raftfs.interfaces.s3.protocol.request import S3Request
 
 OPERATION: Final = table.BY_NAME["PostObject"]
 _POLICY_EXEMPT: Final = ("file", "policy", "x-amz-signature", "awsaccesskeyid", "signature")
@@ -48,71 +47,58 @@ _FORM_FIELDS: Final = (
     "tagging",
 )
 _FILENAME_VARIABLE: Final = "${filename}"
-_PARAMETER_PATTERN: Final = re.compile(r'(?<!\w)(\w+)=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))')
+_PART_OVERHEAD_BYTES: Final = 40  # counted for each field, so that empty ones are limited too
 
 
 class PostForm:
-    """A streaming parser for a POST form. ``fields`` holds the fields before the file, by lower-case name; S3 ignores
-    any fields after it. ``pieces`` yields the file's data and can be consumed only once."""
+    """A streamed POST form. ``fields`` holds the fields before the file, by lower-case name; S3 ignores any fields
+    after it. ``pieces`` yields the file's data and can be consumed only once."""
 
     def __init__(self, request: S3Request) -> None:
-        kind = Message()
-        kind["Content-Type"] = request.header("Content-Type")
-        boundary = kind.get_param("boundary")
-        if kind.get_content_type() != "multipart/form-data" or not isinstance(boundary, str):
-            raise S3Error("MalformedPOSTRequest")
-        self._boundary = b"\r\n--" + boundary.encode("utf-8", "surrogateescape")
-        self._source, self._buffer = _iter_body_with_s3_errors(request.body), b"\r\n"
+        self._body = _iter_body_with_s3_errors(request.body)
+        self._events = parse_form(request.header("Content-Type"), self._body)
         self.fields: dict[str, str] = {}
 
     async def read_fields(self) -> None:
         """Read the fields that precede the file."""
-        await self._read_until(self._boundary, 2)
         size = 0
-        while True:
-            head = await self._read_until(b"\r\n\r\n", limits.S3_FORM_BYTES_MAX)
-            if head.startswith(b"--"):
-                raise S3Error("InvalidArgument", "POST requires exactly one file upload per request.")
-            name, filename = _parse_content_disposition(head)
-            if name == "file":
-                self.fields = {
-                    name: value if name in _POLICY_EXEMPT else value.replace(_FILENAME_VARIABLE, filename)
-                    for name, value in self.fields.items()
-                }
-                return
-            value = await self._read_until(self._boundary, limits.S3_FORM_BYTES_MAX)
-            size += len(head) + len(value)
+        name = ""
+        value = bytearray()
+        async for event in self._events:
+            match event:
+                case FormPart("file", filename):
+                    for name in self.fields.keys() - _POLICY_EXEMPT:
+                        self.fields[name] = self.fields[name].replace(_FILENAME_VARIABLE, filename)
+                    return
+                case FormPart(name):
+                    size += len(name) + _PART_OVERHEAD_BYTES
+                    value.clear()
+                case bytes():
+                    size += len(event)
+                    value += event
+                case None:
+                    self._add_field(name, decode_field(bytes(value)))
             if size > limits.S3_FORM_BYTES_MAX:
                 raise S3Error("MalformedPOSTRequest", "the fields of the form are too long")
-            lower, text = name.lower(), decode_text(value.decode("utf-8", "surrogateescape"))
-            if self.fields.setdefault(lower, text) != text and (
-                _is_field_mapped_to_header(lower) or lower in _FORM_FIELDS
-            ):
-                raise S3Error("InvalidArgument", f"The form has conflicting values for the field {name}")
+        if not self.fields:
+            raise S3Error("MalformedPOSTRequest")
+        raise S3Error("InvalidArgument", "POST requires exactly one file upload per request.")
 
-    async def _read_until(self, separator: bytes, limit: int) -> bytes:
-        """Return the bytes before ``separator`` and skip it. Raise S3Error after about ``limit`` bytes without it."""
-        while (end := self._buffer.find(separator)) < 0:
-            piece = await anext(self._source, b"")
-            if not piece or len(self._buffer) > limit + len(separator):
-                raise S3Error("MalformedPOSTRequest")
-            self._buffer += piece
-        found, self._buffer = self._buffer[:end], self._buffer[end + len(separator) :]
-        return found
+    def _add_field(self, name: str, text: str) -> None:
+        lower = name.lower()
+        is_used = _is_field_mapped_to_header(lower) or lower in _FORM_FIELDS
+        if self.fields.setdefault(lower, text) != text and is_used:
+            raise S3Error("InvalidArgument", f"The form has conflicting values for the field {name}")
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        while (end := self._buffer.find(self._boundary)) < 0:
-            safe = len(self._buffer) - len(self._boundary)
-            if safe > 0:
-                yield self._buffer[:safe]
-                self._buffer = self._buffer[safe:]
-            piece = await anext(self._source, b"")
-            if not piece:
-                raise S3Error("IncompleteBody")
-            self._buffer += piece
-        if end:
-            yield self._buffer[:end]
-        async for _ in self._source:  # fields after the file are ignored
+        async for event in self._events:
+            if not isinstance(event, bytes):
+                break
+            if event:
+                yield event
+        else:
+            raise S3Error("IncompleteBody")
+        async for _ in self._body:  # fields after the file are ignored
             pass
 
 
@@ -126,19 +112,6 @@ async def _iter_body_with_s3_errors(body: RequestBody) -> AsyncIterator[bytes]:
             yield piece
     except IncompleteBody as error:
         raise S3Error("IncompleteBody", error.detail) from None
-
-
-def _parse_content_disposition(head: bytes) -> tuple[str, str]:
-    """Return the field name and the file name (empty if there is none) from a field's Content-Disposition."""
-    for line in decode_text(head.decode("utf-8", "surrogateescape")).split("\r\n"):
-        name, _, value = line.partition(":")
-        if name.strip().lower() == "content-disposition":
-            found = {
-                key.lower(): text.replace('\\"', '"') or word for key, text, word in _PARAMETER_PATTERN.findall(value)
-            }
-            if "name" in found:
-                return found["name"], found.get("filename", "").replace("\\", "/").rpartition("/")[2]
-    raise S3Error("MalformedPOSTRequest")
 
 
 class PostPolicy:
