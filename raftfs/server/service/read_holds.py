@@ -14,9 +14,9 @@ from itertools import islice
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs import limits
-from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ReadHold
 from raftfs.server.state.history.hold_effects import Delay
 
@@ -66,7 +66,9 @@ class ReadHolds:
     def __init__(self) -> None:
         self._claims: dict[Claim, _Lifetime] = {}  # oldest first
         self._units = Counter[tuple[HoldKind, str | None]]()  # by token; None: of all tokens
-        self._free_renewals_s: dict[int, float] = {}  # the last one, by hash of token and hold, as paths can be long
+        self._free_renewals_s = FIFOCache[int, float](
+            READ_HOLDS_MAX
+        )  # the last one, by hash of token and hold, as paths can be long
         self.changes = 0  # how often a claim has begun or ended
         self.delaying: tuple[DelayingReader, ...] = ()  # see ``garbage_collection.hold_report``
 
@@ -104,7 +106,7 @@ class ReadHolds:
         now_s = _now_s()
         if now_s - self._free_renewals_s.get(key, -math.inf) < _FREE_RENEWAL_INTERVAL_S:
             return False
-        lru_put(self._free_renewals_s, key, now_s, READ_HOLDS_MAX)
+        self._free_renewals_s[key] = now_s
         return True
 
     def release(self, claim: Claim) -> None:

@@ -132,7 +132,7 @@ async def test_relay_with_a_stalled_disk_moves_to_the_end_and_holds_few_chunks(t
         )
         assert relay not in next_chain(cluster)[:-1]
         receiver = replicas.fetcher._relay
-        assert 0 < len(receiver._storing | receiver._offered) <= 16
+        assert 0 < len({*receiver._storing, *receiver._offered}) <= 16
         await writes.aclose()
         await until(lambda: not (receiver._storing or receiver._offered or receiver.arrived))
 

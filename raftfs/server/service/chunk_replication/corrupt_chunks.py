@@ -4,10 +4,11 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from cachetools import FIFOCache
+
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.chunk_replication.counters import ReplicationCounters
-from raftfs.server.service.lru import lru_put
 
 _log = logging.getLogger(__name__)
 
@@ -18,7 +19,7 @@ class CorruptChunkTracker:
     def __init__(self, store: ChunkStore, me: str) -> None:
         self.counters = ReplicationCounters()
         self._unrepaired_digests: set[bytes] = set()
-        self.recent_corruptions: dict[bytes, str | None] = {}
+        self.recent_corruptions = FIFOCache[bytes, str | None](limits.DAMAGES_SHOWN_MAX)
         """The latest corrupt chunks: digest → member from which it was repaired, or None if not repaired yet."""
         self.on_corruption: Callable[[bytes], None] = lambda digest: None  # receives the chunk's digest
         loop = asyncio.get_running_loop()
@@ -47,7 +48,7 @@ class CorruptChunkTracker:
     def _track(self, digest: bytes) -> None:
         self.counters.corrupt += 1
         self._unrepaired_digests.add(digest)
-        lru_put(self.recent_corruptions, digest, None, limits.DAMAGES_SHOWN_MAX)
+        self.recent_corruptions[digest] = None
 
     def resolve_corruption(self, digest: bytes, source: str | None) -> None:
         """Mark a corrupt chunk as repaired from ``source``, or as no longer needed if ``source`` is None."""

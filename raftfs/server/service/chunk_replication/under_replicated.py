@@ -6,12 +6,13 @@ import logging
 from itertools import islice, takewhile
 from typing import Final
 
+from cachetools import FIFOCache
+
 from raftfs import limits
 from raftfs.errors import RaftfsError, StorageFull
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ChunkRef
 
 _log = logging.getLogger(__name__)
@@ -27,7 +28,7 @@ class UnderReplicatedChunkRepairer:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
         self._workers, self._replicas = context.workers, replicas
         # Digest → (length, time until which cancelled transfers may still complete).
-        self._chunks: dict[bytes, tuple[int, float]] = {}
+        self._chunks = FIFOCache[bytes, tuple[int, float]](SHORT_CHUNKS_MAX)
         self.repair_delay_s = SHORT_CHUNKS_WAIT_S
         replicas.pusher.on_under_replicated = self._enqueue
 
@@ -39,7 +40,8 @@ class UnderReplicatedChunkRepairer:
 
     def _enqueue(self, digest: bytes, length: int) -> None:
         until_s = asyncio.get_running_loop().time() + self.repair_delay_s
-        lru_put(self._chunks, digest, (length, until_s), SHORT_CHUNKS_MAX)
+        self._chunks.pop(digest, None)  # iteration must follow the order of these times
+        self._chunks[digest] = (length, until_s)
 
     async def run_round(self) -> None:
         now_s = asyncio.get_running_loop().time()

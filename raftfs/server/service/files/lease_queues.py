@@ -12,13 +12,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from cachetools import FIFOCache
+
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import LeaseHeld
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.state.commands import LeaseAcquire
@@ -93,7 +94,9 @@ class LeaseQueues:
         self._places = _Capacity(limits.LEASE_WAITERS_MAX)
         self._held_requests = _Capacity(limits.LEASE_HELD_REQUESTS_MAX)
         self._last_ticket = 0
-        self._admitted_keys: dict[str, None] = {}  # the idempotency keys that last passed ``require_uncontended``
+        self._admitted_keys = FIFOCache[str, None](
+            _ADMITTED_KEYS_MAX
+        )  # the idempotency keys that last passed ``require_uncontended``
         self._sweeper: asyncio.Task[Any] | None = None  # runs while there are waiters
 
     def __repr__(self) -> str:
@@ -139,7 +142,7 @@ class LeaseQueues:
             if contention is not None and not await when_cached(self._was_admitted, command, write):
                 raise LeaseHeld(contention, outcome="not_applied")
         if write.key is not None:
-            lru_put(self._admitted_keys, write.key, None, _ADMITTED_KEYS_MAX)
+            self._admitted_keys[write.key] = None
 
     def _was_admitted(self, command: LeaseAcquire, write: WriteOptions) -> bool:
         if write.key in self._admitted_keys:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
@@ -50,7 +51,6 @@ from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
 from raftfs.server.service.files.reads import OpenFile, ReadGate
 from raftfs.server.service.files.work_budget import OverBudget, run_within_budget
-from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.public_metadata import VisibleMetadata
@@ -99,9 +99,13 @@ class Files:
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = DownloadMemoryLimits(), context.workers
         self.holds, self.archive_slots = context.holds, ZipDownloadLimiter()
-        self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
-        self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
-        self._long_queries: dict[tuple[str | None, str, int], None] = {}  # those that exceeded the loop's budget
+        self._digests = FIFOCache[bytes, bytes](
+            _DIGESTS_CACHED
+        )  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
+        self._failed_reads = FIFOCache[bytes, int](_DIGESTS_CACHED)  # recipe → number of failed reads
+        self._long_queries = FIFOCache[tuple[str | None, str, int], None](
+            _LONG_QUERIES_MAX
+        )  # those that exceeded the loop's budget
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
@@ -347,7 +351,7 @@ class Files:
             try:
                 result = if_cached(work_within_budget, self._reader)
             except OverBudget:
-                lru_put(self._long_queries, kind, None, _LONG_QUERIES_MAX)
+                self._long_queries[kind] = None
             except NotCached:
                 pass
         if result is None:
@@ -470,10 +474,10 @@ class Files:
                     if (digest := self._digests.get(recipe)) is None:
                         data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
                         digest = await self._workers.run(hash_chunk, data)
-                    lru_put(self._digests, recipe, digest, _DIGESTS_CACHED)
+                    self._digests[recipe] = digest
                 except ChunkUnavailable as error:
                     failures, digest = self._failed_reads.get(recipe, 0) + 1, hash_chunk(b"unreadable" + recipe)
-                    lru_put(self._failed_reads, recipe, failures, _DIGESTS_CACHED)
+                    self._failed_reads[recipe] = failures
                     retryable += [error] * (failures < _READ_ATTEMPTS_MIN)
                 chunk = ChunkRef(digest, chunk.length)
             chunks.append(chunk)

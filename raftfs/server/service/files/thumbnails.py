@@ -6,10 +6,11 @@ process starts quickly, so it is not reused.
 
 import asyncio
 from asyncio.subprocess import PIPE, Process
-from collections import OrderedDict
 from contextlib import aclosing
 from pathlib import Path
 from typing import Final
+
+from cachetools import LRUCache
 
 from raftfs import limits
 from raftfs.common.interpreter import python_command
@@ -36,8 +37,7 @@ _WORKER_ARGUMENTS: Final = (
 class ThumbnailService:
     def __init__(self) -> None:
         # (inode, content revision) → the thumbnail, or the reason why there is none
-        self._cache: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
-        self._cached_bytes = 0
+        self._cache = LRUCache[tuple[int, int], bytes | str](THUMBNAILS_KEPT_BYTES_MAX, getsizeof=_cache_entry_bytes)
         self._semaphore = asyncio.Semaphore(THUMBNAILS_AT_ONCE_MAX)
         self._waiting = 0
 
@@ -45,17 +45,17 @@ class ThumbnailService:
         """Return the WebP thumbnail of an image. Raises NoThumbnail, Overloaded, and the errors of reads."""
         stat = opened.stat
         key = stat.inode, stat.contents_revision
-        found = self._get_cached(key)
+        found = self._cache.get(key)
         if found is None:
             if self._waiting >= THUMBNAILS_WAITING_MAX:
                 raise Overloaded("too many thumbnails were requested at once", retry_after_s=1.0)
             self._waiting += 1
             try:
                 async with asyncio.timeout(timeout_s), self._semaphore:
-                    found = self._get_cached(key)  # another request may have generated it in the meantime
+                    found = self._cache.get(key)  # another request may have generated it in the meantime
                     if found is None:
                         found = await _generate_thumbnail(opened)
-                        self._add_to_cache(key, found)
+                        self._cache[key] = found
             except TimeoutError:
                 raise Overloaded("timed out waiting for other thumbnails to be generated", retry_after_s=1.0) from None
             finally:
@@ -63,17 +63,6 @@ class ThumbnailService:
         if isinstance(found, str):
             raise NoThumbnail(f"cannot create a thumbnail of {stat.path}: {found}")
         return found
-
-    def _get_cached(self, key: tuple[int, int]) -> bytes | str | None:
-        if key in self._cache:
-            self._cache.move_to_end(key)
-        return self._cache.get(key)
-
-    def _add_to_cache(self, key: tuple[int, int], found: bytes | str) -> None:
-        self._cache[key] = found
-        self._cached_bytes += _cache_entry_bytes(found)
-        while self._cached_bytes > THUMBNAILS_KEPT_BYTES_MAX:
-            self._cached_bytes -= _cache_entry_bytes(self._cache.popitem(last=False)[1])
 
 
 def _cache_entry_bytes(found: bytes | str) -> int:

@@ -12,13 +12,13 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs import limits
 from raftfs.common.wording import plural
 from raftfs.errors import ChunkUnavailable, CorruptData, StorageFull
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import run_periodically
-from raftfs.server.service.lru import lru_put
 from raftfs.server.service.repair.peer_contents import PeerContentExchange, StateHashes
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state.queries.chunk_usage import ChunkUse, find_content_uses
@@ -74,7 +74,9 @@ class ContentRepair:
         self._peer_exchange = PeerContentExchange(context, thread, hashes, self.record_corruption)
         self._in_memory_repairs = substitutes
         self._unrepaired: dict[int, _UnrepairedContent] = {}
-        self._recent_repairs: dict[int, tuple[str, str]] = {}  # content → (description, source member)
+        self._recent_repairs = FIFOCache[int, tuple[str, str]](
+            limits.DAMAGES_SHOWN_MAX
+        )  # content → (description, source member)
         self._repairs_in_flight: dict[int, asyncio.Task[set[int]]] = {}  # keyed by the content that a read waits for
         self._repair_semaphore = asyncio.Semaphore(REPAIRS_AT_ONCE_MAX)
         self._suspect_packs = set[int]()  # packs with corruption, which the next round verifies
@@ -220,7 +222,7 @@ class ContentRepair:
         for error in corruptions:
             if error.content in stored:
                 repair = error.detail, found[error.content][1]
-                lru_put(self._recent_repairs, error.content, repair, limits.DAMAGES_SHOWN_MAX)
+                self._recent_repairs[error.content] = repair
                 self._stop_tracking_content(error.content)
             elif (one := self._unrepaired.get(error.content)) is not None:
                 one.is_tried, one.is_lost = True, error.content in lost

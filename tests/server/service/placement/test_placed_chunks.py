@@ -13,7 +13,6 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.chunk_replication.peers import GROUP_S_MAX
 from raftfs.server.service.files.uploading.body import UploadBody
-from raftfs.server.service.lru import ChunkCache
 from raftfs.server.state.commands import Append, CommitFile, Copy, SetPlacement
 from raftfs.server.state.reads.chunks import chunks_by_digest
 from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, only, until
@@ -284,16 +283,6 @@ async def test_read_does_not_wait_for_a_silent_owner(five: FakeCluster) -> None:
     assert service.replicas.peers.skipped_by_reads() == {first}
     assert service.replicas.fetcher.peers_by_ascending_preference(hash_chunk(data))[0] == first
     five.network.unblock(first, "chunk.get")
-
-
-def test_chunk_cache_evicts_the_least_recently_used_chunk() -> None:
-    recent = ChunkCache(10)
-    for name in (b"a", b"b"):
-        recent.add(name, name * 4)
-    assert recent.get(b"a") == b"aaaa"
-    recent.add(b"c", b"cccc")
-    recent.add(b"d", b"too long for it")
-    assert [recent.get(name) for name in (b"a", b"b", b"c", b"d")] == [b"aaaa", None, b"cccc", None]
 
 
 def _chunk_owned_by(five: FakeCluster, members: set[str]) -> bytes:

@@ -5,6 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
@@ -13,7 +14,6 @@ from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.chunk_replication.relay.messages import PROGRESS_PERIOD_S, Progress, StoreOrder, decode_order
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
 
 OFFERED_CHUNKS_MAX: Final = 4
 _OFFERED_S_MAX: Final = 5.0
@@ -32,7 +32,9 @@ class RelayReceiver:
         # The digests of the orders that only wait for the disk. The transport limits the number of concurrent requests.
         self.arrived: list[bytes] = []
         self._storing: dict[bytes, memoryview] = {}  # arrived, but not readable from the disk yet
-        self._offered: dict[bytes, memoryview] = {}  # not pulled yet; this only saves a read from the disk
+        self._offered = FIFOCache[bytes, memoryview](
+            OFFERED_CHUNKS_MAX
+        )  # not pulled yet; this only saves a read from the disk
         self._transport.set_handler("chunk.relay", self._on_order)
         self._transport.set_handler("chunk.pull", self._on_pull)
 
@@ -59,7 +61,7 @@ class RelayReceiver:
     def _offer(self, order: StoreOrder, data: memoryview) -> None:
         if order.is_passed_on:
             self._storing[order.digest] = data
-            lru_put(self._offered, order.digest, data, OFFERED_CHUNKS_MAX)
+            self._offered[order.digest] = data
             asyncio.get_running_loop().call_later(_OFFERED_S_MAX, self._offered.pop, order.digest, None)
 
     async def _pull(self, leader: str, order: StoreOrder, source: str) -> memoryview:

@@ -15,12 +15,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
+from cachetools import FIFOCache
+
 from raftfs import errors, limits
 from raftfs.common.protocol.upload_names import PartNames, multipart_id_of_part, multipart_name, private_owner
 from raftfs.common.wording import plural
 from raftfs.server.service.caller import NODE, CallerScope
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import UploadSummary, find_upload, summarize_uploads
@@ -59,7 +60,7 @@ class AbandonedUploadReaper:
         self._idle_s: dict[str, float] = {}
         self._requests = Counter[str]()  # owner → requests in progress for its uploads
         self._own: set[int] = set()  # the unnamed uploads that this process is writing or committing
-        self._discarded: dict[str, None] = {}  # names that were recently to be deleted
+        self._discarded = FIFOCache[str, None](_DISCARDED_UPLOADS_MAX)  # names that were recently to be deleted
         # Uploads whose abort may be in the log. Invariant: no record of a part is proposed while its data is in here.
         self._condemned: set[int] = set()
 
@@ -92,7 +93,7 @@ class AbandonedUploadReaper:
 
     def note_deletion(self, name: str) -> None:
         """Record that a client deletes an upload. That may fail, or overtake the request that starts the upload."""
-        lru_put(self._discarded, name, None, _DISCARDED_UPLOADS_MAX)
+        self._discarded[name] = None
 
     def has_part_data(self, names: PartNames) -> bool:
         data = self._reader.run_query(find_upload, names.data)

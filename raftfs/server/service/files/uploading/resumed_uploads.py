@@ -7,13 +7,14 @@ readable file with an unreadable one and report success. The upload is aborted i
 import logging
 from collections.abc import Iterable
 
+from cachetools import FIFOCache
+
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import Unavailable
 from raftfs.server.service.authorization import require_upload_access
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.chunks.uploads import find_upload, load_upload_chunks
@@ -29,10 +30,10 @@ class ResumedUploadVerifier:
     def __init__(self, context: ServiceContext, proposer: Proposer, replicas: Replicas) -> None:
         self._reader, self._workers = context.reader, context.workers
         self._proposer, self._replicas = proposer, replicas
-        self._intact: dict[int, None] = {}
+        self._intact = FIFOCache[int, None](limits.UPLOADS_VERIFIED_MAX)
 
     def mark_intact(self, upload: int) -> None:
-        lru_put(self._intact, upload, None, limits.UPLOADS_VERIFIED_MAX)
+        self._intact[upload] = None
 
     async def verify(self, names: Iterable[str], write: WriteOptions) -> None:
         """Abort any of the named uploads that has lost a chunk. The local state must be up to date. Raises Forbidden,
