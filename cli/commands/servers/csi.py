@@ -62,8 +62,8 @@ _UNSAVED_EXPIRY: Final = amounts.format_duration(int(limits.CSI_UNSAVED_EXPIRY_S
 
 
 def require_extra() -> None:
-    if importlib.util.find_spec("grpclib") is None:
-        raise ConfigError("the CSI node plugin requires grpclib: pip install 'raftfs[csi]'")
+    if not all(map(importlib.util.find_spec, ("grpclib", "google", "google.protobuf"))):
+        raise ConfigError("the CSI node plugin requires grpclib and protobuf: pip install 'raftfs[csi]'")
 
 
 @app.command()

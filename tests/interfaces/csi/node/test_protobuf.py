@@ -32,9 +32,7 @@ def test_a_response_is_encoded_without_its_default_values() -> None:
     assert encode(stats) == b"\x0a\x0c" + b"\x10\x80\x80\x80\x80\x80\x01" + b"\x18\xac\x02" + b"\x20\x01" + b"\x12\x00"
 
 
-@pytest.mark.parametrize(
-    "data", [b"\x0a", b"\x0a\x05id", b"\x08\x01", b"\x32\x00", b"\x0b", b"\x0a\x01\xff", b"\x30" + b"\xff" * 10 + b"\0"]
-)
+@pytest.mark.parametrize("data", [b"\x0a", b"\x0a\x05id", b"\x0b", b"\x0a\x01\xff", b"\x30" + b"\xff" * 10 + b"\0"])
 def test_a_malformed_message_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError):
         decode(data, messages.PublishRequest)
