@@ -28,6 +28,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.provisioning.apply_file import ApplyFile
 from raftfs_cli.provisioning.connection_file import save_automatically
 from raftfs_cli.provisioning.reconciler import TEMPORARY_ERRORS, Change, Reconciler
+from raftfs_cli.provisioning.revoked_secrets import SecretRecord
 from raftfs_cli.terminal import exit_codes
 
 log = logging.getLogger("raftfs.serve")
@@ -54,6 +55,11 @@ class StoreDirectory:
     def key_id_file(self) -> Path:
         """Holds the ID of the key from the environment, if any."""
         return self.path / "s3-key-id"
+
+    @property
+    def secret_record_file(self) -> Path:
+        """See ``SecretRecord``."""
+        return self.path / "accepted-secrets"
 
     def load_or_create_root_token(self) -> str:
         """Return the SHA-256 digest of the root token. Raises ConfigError and OSError."""
@@ -131,12 +137,23 @@ class StandaloneServer:
         ca = str(config.client_tls.ca) if config.client_tls else None
         self._options = Options((url,), deadline_s=_REQUEST_S_MAX, ca=ca, token=f"@{directory.token_file}")
         self._gateway: asyncio.subprocess.Process | None = None
+        self._secrets = SecretRecord(directory.secret_record_file, wanted)
         self.loading = True
 
     async def __aenter__(self) -> Self:
+        if self._is_first_start():
+            self._secrets.clear()
         await self._node.__aenter__()
         self.loading = False
         return self
+
+    def _is_first_start(self) -> bool:
+        if self._is_alone:
+            return not (self._node.config.data_dir / "node.json").exists()
+        # A member that has lost its data gets it back from the others, so its record remains valid.
+        directory = self._directory
+        traces = (directory.secret_record_file, directory.key_id_file, directory.path / "data")
+        return not any(path.exists() for path in traces)
 
     async def __aexit__(self, *_: object) -> None:
         try:
@@ -198,8 +215,7 @@ class StandaloneServer:
         while True:
             try:
                 await self._register_addresses(client)
-                await self._revoke_previous_key(client)
-                return await Reconciler(client, _log_change).apply(self._wanted)
+                return await self._apply_desired_state(client)
             except ConfigError:
                 raise
             except TEMPORARY_ERRORS as error:
@@ -207,6 +223,22 @@ class StandaloneServer:
             except (RaftfsError, OSError) as error:
                 log.error("S3 is not available, because the set-up failed; retrying: %s", error)
             await backoff.sleep()
+
+    async def _apply_desired_state(self, client: AsyncClient) -> None:
+        file = self._directory.key_id_file
+        previous_id = file.read_text() if file.exists() else ""
+        is_new_key = previous_id != (self._key_id or "")
+        await self._secrets.replace_if_lost(client, self._key_id if is_new_key else None)
+        await self._secrets.add_accepted(client)
+        if is_new_key:
+            await self._revoke_previous_key(client, previous_id)
+        wanted = await self._secrets.without_revoked(client)
+        try:
+            await Reconciler(client, _log_change).apply(wanted)
+        except RaftfsError:
+            await self._secrets.add_accepted(client)  # they can be revoked before the next attempt
+            raise
+        await self._secrets.add_accepted(client)
 
     async def _register_addresses(self, client: AsyncClient) -> None:
         """Update the addresses of an only member, at which new members will have to reach it."""
@@ -216,18 +248,15 @@ class StandaloneServer:
         if len(members) == 1 and (members[0].peer, members[0].url) != (me.peer, me.url.rstrip("/")):
             await client.admin.cluster.move(me.id, me.peer, me.url)
 
-    async def _revoke_previous_key(self, client: AsyncClient) -> None:
+    async def _revoke_previous_key(self, client: AsyncClient, previous: str) -> None:
         """Someone who changes the key ID in the environment expects the old key to stop working, even if the rest of
         the set-up fails. An ID is recorded before its key is created, so that a crash cannot leave a key behind."""
-        file, current = self._directory.key_id_file, self._key_id or ""
-        previous = file.read_text() if file.exists() else ""
-        if previous == current:
-            return
         is_wanted = any(key.id == previous for key in self._wanted.keys)
         if not is_wanted and any(token.s3 and token.name == previous for token in await client.admin.tokens.list()):
+            await self._secrets.allow_renaming(client, previous)
             await client.admin.tokens.revoke(previous)
             _log_change(Change(f"key {previous}", "revoke"))
-        fsync.write_durably(file, current.encode())
+        fsync.write_durably(self._directory.key_id_file, (self._key_id or "").encode())
 
     def _signal_gateway(self, number: int) -> None:
         if self._gateway is not None and self._gateway.returncode is None:

@@ -18,6 +18,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from raftfs import Client, errors
+from raftfs.common.net.tokens import make_token
 from raftfs.testing.ports import free_ports, is_port_free
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.main import run
@@ -130,6 +131,57 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
     assert "the S3 gateway was killed by signal 9" in store.log.read_text()
 
 
+@pytest.mark.cluster
+def test_restart_revives_no_revoked_secret(start: Callable[..., Store], tmp_path: Path) -> None:
+    (tmp_path / "apply.toml").write_text("""
+        keys = [
+            { id = "rotated", grants = ["reader:/"], secret_env = "ROTATED" },
+            { id = "kept", grants = ["reader:/"], secret_env = "KEPT" },
+        ]
+        tokens = [{ name = "ci", grants = ["reader:/"], secret_env = "CI_TOKEN" }]
+        users = [{ id = "ada", secret_env = "ADA" }]
+        service_accounts = [{ id = "job", parent = "ada", secret_env = "JOB" }]
+    """)
+    secrets = {name: f"secret of {name}" for name in ("ROTATED", "KEPT", "ADA", "JOB")} | {"CI_TOKEN": make_token()}
+    store = start(tmp_path, "--apply=apply.toml", **secrets)
+    store.s3()
+    with Client(store.url, token=store.token) as fs:
+        fs.admin.tokens.revoke("my_app")
+        fs.admin.tokens.revoke("ci")
+        fs.admin.users.delete("ada")
+        fs.admin.tokens.rotate("rotated", "its new secret")
+    store.stop()
+
+    store = start(tmp_path, "--apply=apply.toml", RAFTFS_S3_KEY="renamed", **secrets)
+    assert bucket_names(store.s3("kept", "secret of KEPT")) == ["logs", "uploads"]
+    with Client(store.url, token=store.token) as fs:
+        assert [token.name for token in fs.admin.tokens.list()] == ["kept", "rotated"]
+        assert fs.admin.tokens.s3_secret("rotated") == "its new secret"
+    assert re.findall(r"(\w+) is not set up", store.log.read_text()) == ["ada", "ci", "job", "renamed", "rotated"]
+
+
+@pytest.mark.deep
+def test_only_a_valid_secret_survives_a_new_key_id_or_a_lost_record(
+    start: Callable[..., Store], tmp_path: Path
+) -> None:
+    def restart(**variables: str) -> list[str]:
+        """Return the names of the keys."""
+        store = start(tmp_path, **variables)
+        store.s3()
+        with Client(store.url, token=store.token) as fs:
+            names = [token.name for token in fs.admin.tokens.list()]
+            if names == ["renamed"]:
+                fs.admin.tokens.revoke("renamed")
+        store.stop()
+        return names
+
+    assert restart() == ["my_app"]
+    assert restart(RAFTFS_S3_KEY="renamed") == ["renamed"]
+    (tmp_path / "store/accepted-secrets").unlink()
+    assert restart(RAFTFS_S3_KEY="renamed") == []
+    assert restart(RAFTFS_S3_KEY="renamed", RAFTFS_S3_SECRET="second secret") == ["renamed"]
+
+
 @pytest.mark.deep
 def test_store_grows_to_three_nodes_as_the_manual_says(
     start: Callable[..., Store], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
@@ -163,7 +215,8 @@ def test_store_grows_to_three_nodes_as_the_manual_says(
         (folder / "node.toml").write_text(own)
     assert alone.stop() == 0
     assert is_port_free(alone.s3_port)
-    stores = [start(folder, *serve.split()[3:]) for folder in folders]
+    options = serve.replace("--dir store", "").split()[3:]  # ``Store`` passes that directory
+    stores = [start(folder, *options) for folder in folders]
     wait_until("the first node serves S3 again", stores[0].is_healthy)
     follow(add)
 
