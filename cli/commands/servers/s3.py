@@ -15,6 +15,7 @@ from raftfs_cli.commands.servers.gateway import (
     LocalDownloads,
     TlsCert,
     TlsKey,
+    is_guarded,
     load_tls_credentials,
     serve_gateway,
 )
@@ -122,18 +123,22 @@ def run(
             "a day in lifecycle rules lasts only %d seconds", lifecycle_day
         )
     cluster = GatewayClient(**connection.client_kwargs()).options
-    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, insecure=insecure)
+    guarded = is_guarded(listen, insecure=insecure)
+    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, guarded=guarded)
     domains = tuple(name.lower() for name in domain or ["localhost"])
     settings = S3GatewaySettings(region, domains, lifecycle_day, local_read_concurrency=local_read_concurrency)
     config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats, local_replica=replica)
 
     def create_server() -> S3Server:
         keys = AccessKeyCache(cluster)
+        if guarded:
+            keys.gateway_store.require_access_control()
         if not local_downloads:
             keys.gateway_store.avoid_local_member()
         return S3Server(config, keys)
 
-    serve_gateway(create_server, cluster, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
+    process = ProcessOptions("s3", listen, workers, log_format, exit_with_stdin)
+    serve_gateway(create_server, cluster, process, guarded=guarded)
 
 
 def _local_replica(data_dir: Path) -> ReplicaReader:

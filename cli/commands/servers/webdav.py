@@ -9,6 +9,7 @@ from raftfs_cli.commands.servers.gateway import (
     LocalDownloads,
     TlsCert,
     TlsKey,
+    is_guarded,
     load_tls_credentials,
     serve_gateway,
 )
@@ -48,14 +49,17 @@ def run(
 
     set_up_logging("INFO", log_format, "webdav")
     cluster = GatewayClient(**connection.client_kwargs()).options
-    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, insecure=insecure)
+    guarded = is_guarded(listen, insecure=insecure)
+    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, guarded=guarded)
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
 
     def create_server() -> WebdavServer:
         client = GatewayClient._from_options(cluster)
+        if guarded:
+            client.require_access_control()
         if not local_downloads:
             client.avoid_local_member()
         return WebdavServer(config, CallerAuthenticator(cluster, client))
 
     process = ProcessOptions("webdav", listen, workers, log_format, exit_with_stdin)
-    serve_gateway(create_server, cluster, process)
+    serve_gateway(create_server, cluster, process, guarded=guarded)

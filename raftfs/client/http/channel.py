@@ -56,6 +56,7 @@ class Profile:
       reaches the cluster through a proxy, uses plain HTTP.
     - ``is_unattended``: a call waits for a server until its deadline; see ``first_contact``.
     - ``prefers_local_member``: for long downloads; see ``download_routing``.
+    - ``requires_auth``: only a node with access control may execute the requests; see ``header_names.AUTH``.
     - ``create_route_log``: only a server logs the members that it avoids.
     """
 
@@ -63,6 +64,7 @@ class Profile:
     always_multiplexes: bool = False
     is_unattended: bool = False
     prefers_local_member: bool = False
+    requires_auth: bool = False
     create_route_log: Callable[[], RouteLog] | None = None
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response

@@ -50,6 +50,7 @@ from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.stamps import record_stamps
 from raftfs.client.isolation import require_not_blocked
 from raftfs.client.options import DefaultDeadline, check_duration
+from raftfs.common.http import header_names
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult
@@ -314,6 +315,8 @@ class Transport:
     def _build_headers(self, request: Request) -> dict[str, str]:
         # Request the bytes as they are stored: a compressed response would break ranges and lengths.
         headers = {"Accept-Encoding": "identity", **request.headers}
+        if self.channel.profile.requires_auth:
+            headers[header_names.AUTH] = header_names.AUTH_REQUIRED
         if request.mutation:
             headers.setdefault("Idempotency-Key", make_key())
             if (claim := default_lease_claim()) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):

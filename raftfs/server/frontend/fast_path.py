@@ -39,6 +39,7 @@ _FORWARDED_PREFIXES: Final = tuple(
         "If-",
         "Range",
         LOOKUP,
+        header_names.AUTH,
         header_names.IDEMPOTENCY_KEY,
         header_names.META_PREFIX,
         IN_PLACE,

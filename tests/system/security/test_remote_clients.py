@@ -1,18 +1,24 @@
 """Access control and per-address rate limits for remote clients."""
 
+import subprocess
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import aiohttp
 import pytest
 
+from raftfs import LocalCluster
 from raftfs.common.http.rate_limits import AddressRateLimiter, RateLimiter
 from raftfs.common.net.tls import client_context
 from raftfs.common.net.tokens import make_token
 from raftfs.config import FrontendConfig, FrontendTLS
 from raftfs.errors import TooManyRequests
 from raftfs.server.frontend import Frontend
-from raftfs.testing.ports import free_ports
+from raftfs.testing.ports import free_ports, is_port_free
+from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.fault_injection.in_memory.cluster import InProcessCluster
+from tests.support.clusters import wait_until
 from tests.system.security.token_requests import AUTH, ROOT, send
 from tests.system.tls.invalid_certificates import valid_certificate
 
@@ -36,6 +42,43 @@ async def test_frontend_rejects_remote_clients_if_nodes_lack_access_control(tmp_
             ):
                 assert response.status == status
                 assert insecure or "configure [auth] on every node" in await response.text()
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("gateway", ["s3", "webdav"])
+def test_gateway_exposes_no_cluster_without_access_control(tmp_path: Path, gateway: str) -> None:
+    files = valid_certificate(tmp_path / "ca", "gateway")
+    (port,) = free_ports(1)
+    command = [*raftfs_command(), gateway, "run", f"--listen=127.1:{port}", "--workers=1", "--exit-with-stdin"]
+    command += [f"--tls-cert={files.cert}", f"--tls-key={files.key}"]
+
+    def read_through_gateway() -> tuple[int, bytes]:
+        wait_until("the gateway listens", lambda: not is_port_free(port))
+        with closing(HTTPSConnection("127.0.0.1", port, context=client_context(files.ca))) as connection:
+            connection.request("GET", "/site/page")
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    with LocalCluster(nodes=1) as cluster:
+        with cluster.client() as fs:
+            fs.write("/site/page", b"content", parents=True)
+            fs.shares.create("/site", public=True)
+        command.append(f"--endpoint={cluster.url}")
+        refused = subprocess.run(
+            command, env=raftfs_environment(), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+        )
+        assert refused.returncode == 2
+        assert "the cluster has no access control" in refused.stderr
+
+        with subprocess.Popen([*command, "--insecure"], env=raftfs_environment(), stdin=subprocess.PIPE):
+            assert read_through_gateway() == (200, b"content")
+
+        cluster.kill("n1")  # so that the check at the gateway's start fails
+        with subprocess.Popen(command, env=raftfs_environment(), stdin=subprocess.PIPE):
+            wait_until("the gateway listens", lambda: not is_port_free(port))
+            cluster.start("n1")
+            for _ in range(3):  # later requests take the fast paths
+                assert read_through_gateway()[0] == 403
 
 
 @pytest.mark.parametrize("door", ["node", "frontend"])
