@@ -257,7 +257,10 @@ def test_prometheus_scrapes_the_gateways(made: dict[str, dict[str, str]]) -> Non
 
 @pytest.mark.cluster
 def test_mount_uses_a_certificate_only_with_tls(made: dict[str, dict[str, str]]) -> None:
-    for word, options in (("off", r"ca=\S+/ca.crt,cert=\S+/mount.crt,key=\S+/mount.key"), ("on", "defaults")):
+    for word, options in (
+        ("off", r"allow_other,ca=\S+/ca.crt,cert=\S+/mount.crt,key=\S+/mount.key"),
+        ("on", "allow_other"),
+    ):
         (line,) = re.findall(r"^ExecStart=(.+)$", made[word]["raftfs-mount.service.j2"], re.MULTILINE)
         _, *words, source, folder = shlex.split(line)
         assert run([*words, source, folder, "--help"]) == 0, "the command has no such option"

@@ -241,8 +241,6 @@ def _parse_options(options: str) -> _MountOptions:
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
         elif name not in _OTHER_OPTIONS and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
-    if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
-        found.kernel.append("allow_other")  # mounts made by root are accessible to all users, subject to file modes
     return found
 
 

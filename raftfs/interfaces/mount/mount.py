@@ -36,6 +36,7 @@ from raftfs.interfaces.mount.kernel.abi import Opcode
 from raftfs.interfaces.mount.kernel.channel import FuseChannel
 from raftfs.interfaces.mount.kernel.device import FuseDevice
 from raftfs.interfaces.mount.kernel.device import find_fusermount as device_helper
+from raftfs.interfaces.mount.kernel.helper_process import stat_in_child_process
 from raftfs.interfaces.mount.kernel.mapped_pages import PAGE_WRITEBACK_INTERVAL_S
 from raftfs.interfaces.mount.locking.directory_locks import DirectoryLocks
 from raftfs.interfaces.mount.locking.file_locks import FileLockManager
@@ -162,6 +163,9 @@ class Mount:
             stack.push_async_callback(directory_locks.close)
             stack.push_async_callback(files.cancel_background_saves)
             await view.permissions.refresh()
+            # The kernel gives a new root directory the mode 000, and discards attributes that it has requested before
+            # an invalidation. So it must have the real mode before the watch starts, or it would deny that access.
+            await to_thread(stat_in_child_process, self._directory)
             self._tasks = [
                 asyncio.create_task(_repeat_forever(invalidator.watch_and_invalidate), name="mount-coherence"),
                 *(asyncio.create_task(_repeat_forever(job), name="mount-saving") for job in files.periodic_jobs()),

@@ -79,11 +79,20 @@ def _is_live_mount(directory: Path) -> bool:
         return False
 
 
+def _with_allow_other(words: tuple[str, ...]) -> tuple[str, ...]:
+    if "-o" not in words:
+        return (*words, "-o", "allow_other")
+    value = words.index("-o") + 1
+    return (*words[:value], f"allow_other,{words[value]}", *words[value + 1 :])
+
+
 class MountProcess:
     """A running ``raftfs mount`` process."""
 
     def __init__(self, directory: Path, source: str, *options: str, inside: Sequence[str] = ()) -> None:
-        """``inside``: a prefix for the command, such as ``nsenter``."""
+        """``inside``: a prefix for the command, such as ``nsenter``. Root's mounts admit all users."""
+        if os.geteuid() == 0:
+            options = _with_allow_other(options)
         self.directory = directory
         directory.mkdir()
         self._command = [*inside, *raftfs_command(), "mount", "--foreground", source, str(directory), *options]

@@ -32,6 +32,7 @@ CSI_REMOUNT_S_MIN: Final = 1.0  # after a mount's second failure; the backoff do
 CSI_REMOUNT_S_MAX: Final = 30.0
 CSI_UNMOUNT_S_MAX: Final = 120.0  # a mount that has not exited this long after SIGTERM is killed
 
+_FIXED_OPTIONS: Final = ("allow_other", "nosuid", "nodev", "exit_on_rollback", "soft_stat")  # pods run as any user
 _PR_SET_PDEATHSIG: Final = 1
 
 
@@ -114,9 +115,7 @@ class Mounter:
             # The plugin deletes the spec and then tests the lock, so either it waits for this process or none starts.
             if (spec := volume.spec()) is None or os.fstat(lock).st_ino != volume.directory.stat().st_ino:
                 return None
-            options = ",".join(
-                ["nosuid", "nodev", "exit_on_rollback", "soft_stat", *spec.options, *spec.limits.mount_options()]
-            )
+            options = ",".join([*_FIXED_OPTIONS, *spec.options, *spec.limits.mount_options()])
             token = f"@{volume.token_file}" if volume.token() else ""
             source = f"{','.join(spec.endpoints)}:{spec.path}"
             log.info("mounting %s", volume.id)

@@ -14,6 +14,12 @@ from typing import Final
 _HELPER_SCRIPT: Final = 'while read -r _; do test -d "$1"; done; echo 1 > "/sys/fs/fuse/connections/$2/abort"'
 
 
+def stat_in_child_process(directory: Path) -> None:
+    """Wait until the kernel has requested the mounted directory's attributes."""
+    command = ["/bin/sh", "-c", 'test -d "$1"', "raftfs-mount-stat", str(directory)]
+    subprocess.run(command, stdin=subprocess.DEVNULL, check=False)
+
+
 class StatHelperProcess:
     """Stats the mounted ``directory`` on request. ``connection``: the kernel's FUSE connection number."""
 
