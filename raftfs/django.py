@@ -25,9 +25,10 @@ from raftfs.client.http.body import SeekableBody, make_body
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
+from raftfs.client.options import without_credentials
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
-from raftfs.common.redaction import redact_keywords
+from raftfs.common.redaction import RedactedDict, RedactedList, redact, redact_keywords
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound
 
 __all__ = ["Storage"]
@@ -44,15 +45,35 @@ class Storage(storage.Storage):
     - ``options``: the arguments of ``raftfs.connect``, such as ``endpoints`` and ``token``.
     """
 
+    _constructor_args: tuple[tuple[Any, ...], dict[str, Any]]  # set by ``deconstructible``
+
     def __init__(
         self, location: StorePath = "/", base_url: str | None = None, allow_overwrite: bool = False, **options: Any
     ) -> None:
         redact_keywords(options)
         self.location, self.allow_overwrite = paths.normalize(location), allow_overwrite
         self.client = connect(**options)
+        self._forget_credentials_in_arguments()
         if base_url is None:
             base_url = self.client.options.endpoints[0] + file_url_path(self.location)
         self.base_url = base_url.removesuffix("/") + "/"
+
+    def _forget_credentials_in_arguments(self) -> None:
+        """Django writes the recorded arguments into migrations. Overriding ``deconstruct`` would not suffice, because
+        a subclass with its own ``@deconstructible`` replaces that method."""
+        options = self.client.options
+        secrets = {redact(one) for one in (options.token, options.jwt) if one and not one.startswith("@")}
+        arguments = RedactedList(self._constructor_args[0])
+        keywords = RedactedDict(without_credentials(self._constructor_args[1]))
+
+        def unless_secret(value: object) -> object:
+            return None if isinstance(value, str) and value in secrets else value
+
+        # A subclass may take the token under another name.
+        self._constructor_args = (
+            tuple(map(unless_secret, arguments)),
+            {name: unless_secret(value) for name, value in keywords.items()},
+        )
 
     def save(self, name: str | None, content: Any, max_length: int | None = None) -> str:
         """Save a file atomically and return its name. If another upload takes the name first, choose a new one."""

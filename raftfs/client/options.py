@@ -1,7 +1,7 @@
 """Client configuration. It is pure data, so that a client can be pickled and used after a fork."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Self, TypeAlias
 
@@ -172,6 +172,18 @@ def _choose_defaults(endpoints: str | Iterable[str] | None, connection: str | Co
 def mark_connection_as_implicit(saved: Connection) -> Connection:
     """Prepare a connection that was just read from the connections file for use by a client. Raises ConfigError."""
     return saved._replace(endpoints=mark_as_implicit(resolve_endpoints(saved.endpoints)))
+
+
+def without_credentials(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a client's keyword arguments in a form that may be published. ``@FILE`` is no secret, and stays."""
+    public = dict(arguments)
+    for name in ("token", "jwt"):
+        if public.get(name) is not None and not str(public[name]).startswith("@"):
+            del public[name]
+    if isinstance(public.get("connection"), Connection):
+        public["endpoints"] = list(public.pop("connection").endpoints)
+        public.pop("host", None)  # fsspec's name for the connection
+    return public
 
 
 def create_client_ignoring_env[C: "Configured"](kind: type[C], options: Options) -> C:

@@ -21,9 +21,13 @@ from django.core.files.storage import FileSystemStorage, default_storage, storag
 from django.core.files.uploadedfile import TemporaryUploadedFile
 from django.core.management import call_command
 from django.db import connection, models, transaction
+from django.db.migrations.writer import MigrationWriter
 from django.test import override_settings
+from django.utils.deconstruct import deconstructible
 
 from raftfs import Client, limits
+from raftfs.client.connections import Connection
+from raftfs.common.net.tokens import make_token
 from raftfs.django import Storage
 from tests.support.repository import ROOT
 
@@ -234,3 +238,26 @@ def test_exports_see_the_rows_of_the_callers_transaction(raftfs_client: Client) 
         Storage().save("saved", Export(None))
         transaction.set_rollback(True)
     assert raftfs_client.read("/written") == raftfs_client.read("/saved") == b"1,2,"
+
+
+@deconstructible
+class TenantStorage(Storage):
+    def __init__(self, secret: str) -> None:
+        super().__init__("/tenant", token=secret)
+
+
+def test_no_credential_reaches_a_migration(tmp_path: Path) -> None:
+    def serialized(storage: Storage) -> str:
+        with storage.client:
+            return str(MigrationWriter.serialize(storage)[0])
+
+    token = make_token()
+    url = "http://127.0.0.1:1"
+    assert serialized(Storage("/a", token=token)) == "raftfs.django.Storage('/a')"
+    assert serialized(Storage("/a", jwt="e30.e30.c2ln")) == "raftfs.django.Storage('/a')"
+    through_connection = Storage(connection=Connection("prod", (url,), token=token))
+    assert serialized(through_connection) == f"raftfs.django.Storage(endpoints=['{url}'])"
+    assert serialized(TenantStorage(token)).endswith(".TenantStorage(None)")
+    assert serialized(TenantStorage(secret=token)).endswith(".TenantStorage(secret=None)")
+    (tmp_path / "token").write_text(token)
+    assert serialized(Storage(token=f"@{tmp_path}/token")) == f"raftfs.django.Storage(token='@{tmp_path}/token')"
