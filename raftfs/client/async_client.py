@@ -242,6 +242,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         ack: Ack = "quorum",
+        follow_links: bool = False,
         on_error: OnError | None = None,
     ) -> TreeSummary:
         """Upload a local directory recursively to the directory ``remote``, which is created if necessary.
@@ -251,6 +252,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         files are uploaded. An error from the cluster stops the transfer; files that were already uploaded remain.
 
         - ``concurrency``: the number of files uploaded in parallel.
+        - ``follow_links``: also follow links that leave ``local``. By default, they are treated as unreadable files.
         - ``on_error``: a function called with the path and the error for each local file or directory that cannot be
           read or cannot be stored in raftfs. Such errors are then not raised, unless the function raises them.
 
@@ -259,7 +261,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         """
         check_local_path("local", local)
         top = paths.normalize_target(remote, argument="remote")
-        tree = await tree_upload.scan_for_upload(self, Path(local), top)
+        tree = await tree_upload.scan_for_upload(self, Path(local), top, follow_links=follow_links)
         with deferring_local_errors(on_error) as report_error:
             for path, error in tree.rejected:
                 report_error(path, error)

@@ -38,7 +38,7 @@ from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.isolation import ImplicitEndpoints
 from raftfs.client.local import durability, modes, stored_links
-from raftfs.client.options import Options
+from raftfs.client.options import Options, without_credentials
 from raftfs.client.threads import run_in_thread
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
@@ -196,6 +196,15 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         options = RedactedDict({**self.storage_options, **known})
         state = None if options.get("at") is None else {"borrows_connections": True}
         return make_instance, (type(self), (), dict(options)), state
+
+    def to_dict(self, *, include_password: bool = True) -> dict[str, Any]:
+        """Without ``include_password``, fsspec would omit only an option named ``password``. ``to_json`` calls this."""
+        result: dict[str, Any] = super().to_dict(include_password=include_password)
+        if include_password:
+            return result
+        if isinstance(connection := self.storage_options.get("connection"), Connection):
+            result["connection"] = connection  # fsspec has turned it into a list
+        return without_credentials(result)
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Only a filesystem with ``at`` has a state. Its copies are not cached, so they borrow the connections of one
@@ -618,6 +627,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         batch_size: int | None = None,
         maxdepth: int | None = None,
         mode: Literal["overwrite", "create"] = "overwrite",
+        follow_links: bool = False,
         **options: Any,
     ) -> Any:
         """Check the options before any directory is created, and create the directories under the lease too."""
@@ -630,7 +640,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             fs = self
             selected = running.take_options(selected)
         put = super(RaftfsFileSystem, fs)._put
-        return await put(lpath, rpath, recursive, callback, batch_size, maxdepth, **selected)
+        return await put(lpath, rpath, recursive, callback, batch_size, maxdepth, follow_links=follow_links, **selected)
 
     async def _put_file(
         self,

@@ -17,6 +17,8 @@ from fsspec.callbacks import Callback
 from fsspec.implementations.local import LocalFileSystem
 
 from raftfs import LocalCluster, errors
+from raftfs.client.connections import Connection
+from raftfs.common.net.tokens import make_token
 from raftfs.fsspec import RaftfsFile, RaftfsFileSystem
 from tests.support.repository import ROOT
 
@@ -497,3 +499,35 @@ def test_filesystem_works_after_fork_and_exits_cleanly_without_close(raftfs_clus
         [*command, raftfs_cluster.url, f"{folder}/f"], capture_output=True, text=True, cwd=ROOT, check=False
     )
     assert (done.returncode, done.stdout, done.stderr) == (0, "child\n", "")
+
+
+def test_token_is_serialized_only_on_request(raftfs_cluster: LocalCluster) -> None:
+    token = make_token()
+    direct = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, token=token)
+    saved = fsspec.filesystem("raftfs", connection=Connection("prod", (raftfs_cluster.url,), token=token))
+    for fs in (direct, saved, pickle.loads(pickle.dumps(saved))):
+        public = fs.to_json(include_password=False)
+        assert token not in f"{public} {fs!r} {fs.client!r} {fs.client.options!r} {fs.__dask_tokenize__()}"
+        assert fsspec.AbstractFileSystem.from_json(public).client.options.endpoints == (raftfs_cluster.url,)
+    assert fsspec.AbstractFileSystem.from_json(direct.to_json()).client.options.token == token
+
+
+@pytest.mark.parametrize("source", ["site", "site/*", "site/**", ["site"]], ids=str)
+def test_recursive_put_follows_no_link_out_of_the_directory(
+    fs: RaftfsFileSystem, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str | list[str]
+) -> None:
+    def stored() -> set[bytes]:
+        return {fs.cat_file(path) for path in fs.find(folder)}
+
+    monkeypatch.chdir(tmp_path)
+    for name in ("site/page", "private/secret"):
+        Path(name).parent.mkdir()
+        Path(name).write_text(name)
+    Path("site/inside").symlink_to("page")
+    Path("site/file").symlink_to("../private/secret")
+    Path("site/directory").symlink_to("../private")
+    with pytest.raises(OSError, match="leads out of the directory"):
+        fs.put(source, f"{folder}/", recursive=True)
+    assert stored() == {b"site/page"}
+    fs.put(source, f"{folder}/", recursive=True, follow_links=True)
+    assert stored() == {b"site/page", b"private/secret"}

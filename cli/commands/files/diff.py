@@ -151,9 +151,9 @@ async def _diff_trees_and_return_equal(client: AsyncClient, old: SyncSide, new: 
     skipped = SkippedFileReporter("compared")
     found: SyncSummary
     if new.local is not None:
-        found = await client.sync.put(new.local, old.path, on_error=skipped.add, **how)
+        found = await client.sync.put(new.local, old.path, follow_links=True, on_error=skipped.add, **how)
     elif old.local is not None:  # also a dry-run upload, because that reports the local files that cannot be compared
-        back = await client.sync.put(old.local, new.path, on_error=skipped.add, **how)
+        back = await client.sync.put(old.local, new.path, follow_links=True, on_error=skipped.add, **how)
         found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
     else:
         found = await client.sync.copy(new.path, old.path, **how)

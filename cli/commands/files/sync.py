@@ -16,7 +16,7 @@ from raftfs_cli import selection
 from raftfs_cli.arguments import connection, local_paths, revisions
 from raftfs_cli.arguments.amounts import parse_days
 from raftfs_cli.arguments.completion import complete_local_or_remote
-from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFileReporter
+from raftfs_cli.commands.files.transfer import FollowLinks, IncompleteTransfer, Jobs, SkippedFileReporter
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.help_text import RAW_ARGS_KEY
 from raftfs_cli.terminal.omissions import reporting_omissions
@@ -105,6 +105,7 @@ def sync(
     exclude_from: _ExcludeFrom = None,
     max_delete: _MaxDelete = None,
     resync: _Resync = False,
+    follow_links: FollowLinks = False,
     trash_days: _TrashDays = None,
     at: Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Read SRC as of {revisions.AT_HELP}.")] = None,
     dry_run: Annotated[
@@ -121,7 +122,7 @@ def sync(
     `raftfs sync photos raftfs:/photos` uploads a directory, and `raftfs sync raftfs:/photos photos` downloads it.
     Specify another cluster by its connection or URL: `raftfs sync prod:/a http://10.0.0.9:7400:/a`. To resume after an
     interruption, run the command again. A file that cannot be read or replaced is reported and skipped, and --delete
-    then deletes nothing.
+    then deletes nothing. The same applies to a symbolic link that leaves the uploaded directory.
 
     A file that is newer in DST is replaced too, and stays in the store's history or in a local trash directory. To
     merge several directories into one, use --update, which keeps the newer version of each file.
@@ -147,6 +148,10 @@ def sync(
     }
     if trash_days is not None:
         how["trash_days"] = trash_days
+    if follow_links:
+        if not both and sides[0].local is None:
+            raise InvalidRequest("--follow-links requires --both or a local SRC")
+        how["follow_links"] = True
     if both:
         how["resync"] = resync
         _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)

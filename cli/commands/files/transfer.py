@@ -44,6 +44,9 @@ AckOption = Annotated[
     Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
 ]
 Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
+FollowLinks = Annotated[
+    bool, typer.Option("--follow-links", help="Also upload the targets of symbolic links that leave the directory.")
+]
 Jobs = Annotated[
     int,
     typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers."),
@@ -57,6 +60,7 @@ def put(
         typer.Argument(metavar="SRC... [DST]", help="Local files, or - for standard input, then a path in the store."),
     ],
     recursive: Recursive = False,
+    follow_links: FollowLinks = False,
     ack: AckOption = "quorum",
     if_absent: Annotated[bool, typer.Option("--if-absent", help="Fail if the file exists.")] = False,
     if_match: Annotated[
@@ -74,7 +78,8 @@ def put(
     `put a b /` uploads both files. As with cp, SRC is placed inside DST if DST is a directory or ends with a slash;
     otherwise it is stored as DST. Missing parent directories are created. DST defaults to /.
 
-    Files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
+    Files that are unreadable or have invalid names, and symbolic links that leave an uploaded directory, are reported
+    and skipped. All other files are uploaded.
     """
     sources, target = targets.split_sources_and_target(arguments, "/")
     if stored := next((source for source in sources if parse_location(source) and not os.path.lexists(source)), None):
@@ -88,7 +93,7 @@ def put(
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
     options = {key: value for key, value in options.items() if value is not None and value is not False}
     with open_progress_meter("sent", quiet=quiet) as meter:
-        command = _PutCommand(sources, target, recursive, ack, jobs, options, meter)
+        command = _PutCommand(sources, target, recursive, follow_links, ack, jobs, options, meter)
         sent = connection.run_with_client(command.run)
     skipped = command.skipped.entries
     _print_transfer_summary(sent, meter, quiet, skipped=skipped)
@@ -126,6 +131,7 @@ class _PutCommand:
     sources: list[str]
     target: str
     recursive: bool
+    follow_links: bool
     ack: Ack
     jobs: int
     options: dict[str, Any]
@@ -173,6 +179,7 @@ class _PutCommand:
                 progress=report,
                 concurrency=self.jobs,
                 ack=self.ack,
+                follow_links=self.follow_links,
                 on_error=self.skipped.add,
             )
             counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}

@@ -37,6 +37,7 @@ from raftfs.errors import (
 )
 lazy from raftfs.client import async_files
 lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.local import symlinks
 lazy from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 lazy from raftfs.client.local.filters import ExcludeRules
 
@@ -164,14 +165,16 @@ class ScannedLocalTree:
 
 
 def scan_local_tree(
-    top: Path, target: str, excluded: ExcludeRules | None = None, stored_links: Container[str] = ()
+    top: Path, target: str, excluded: ExcludeRules | None, stored_links: Container[str], *, follow_links: bool
 ) -> ScannedLocalTree:
     """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed, unless
     a download has created them, or their paths in the store are among ``stored_links``.
 
     Symbolic link loops, broken links, special files, names that are invalid in the store and unreadable directories are
-    listed as ``rejected``. Raises OSError if ``top`` itself is unreadable.
+    listed as ``rejected``. So are links that leave ``top``, unless ``follow_links``. Raises OSError if ``top`` itself
+    is unreadable.
     """
+    real_top = Path(os.path.realpath(top))
     tree = ScannedLocalTree([], [], [], 0)
     pending: list[tuple[Path, str, frozenset[tuple[int, int]]]] = [(top, target, frozenset())]
     while pending:
@@ -200,12 +203,14 @@ def scan_local_tree(
             try:
                 child = paths.normalize(paths.join(remote, name))
                 info = os.lstat(directory / name)
-                if stat_flags.S_ISLNK(info.st_mode):
+                if stat_flags.S_ISLNK(info.st_mode) or os.path.isjunction(directory / name):
                     if child in stored_links or is_created_link(directory / name):
                         tree.links.append((directory / name, child, info.st_size))
                         continue
                     tree.followed_links.append(child)
                     info = os.stat(directory / name)
+                    if not follow_links:
+                        symlinks.reject_outside_target(directory / name, {real_top})
                 if stat_flags.S_ISDIR(info.st_mode):
                     pending.append((directory / name, child, ancestors | {identity}))
                 elif stat_flags.S_ISREG(info.st_mode):

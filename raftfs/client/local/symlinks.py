@@ -1,10 +1,11 @@
-"""Detects symbolic links in a local directory in which a sync deletes files. A link can point anywhere, so writing or
-deleting through it would change files that the user did not specify."""
+"""Detects symbolic links in a local directory. A link can point anywhere, so uploading, writing or deleting through it
+would affect files that the user did not specify."""
 
+import errno
 import os
 import stat
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from pathlib import Path
 
 from raftfs.client.local.names import ancestor_paths
@@ -18,6 +19,14 @@ def is_symlink_or_junction(path: Path) -> bool:
     if sys.platform == "win32" and getattr(found, "st_reparse_tag", 0) == 0xA0000003:  # IO_REPARSE_TAG_MOUNT_POINT
         return True
     return stat.S_ISLNK(found.st_mode)
+
+
+def reject_outside_target(path: Path, directories: Set[Path]) -> None:
+    """Raise OSError unless ``path`` leads to a place in one of the ``directories``, which must be real paths."""
+    target = Path(os.path.realpath(path))
+    if directories.isdisjoint((target, *target.parents)):
+        reason = f"a symbolic link leads out of the directory, to {target}"
+        raise OSError(errno.EXDEV, f"{reason}; to upload that, pass --follow-links or follow_links=True", str(path))
 
 
 def has_link_ancestor(top: Path, name: str) -> bool:

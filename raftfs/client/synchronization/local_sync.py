@@ -83,6 +83,7 @@ class SyncOptions(NamedTuple):
     revision: StoreRevision | None = None  # of the source; None for the current revision
     max_delete: float | None = None  # percentage of the target's files
     trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT  # for a local target
+    follow_links: bool = False  # those that leave a local source
 
 
 @dataclass
@@ -303,7 +304,7 @@ async def _sync_to_store(
     excluded = options.excluded.with_priority_patterns(
         [*temporary_files.internal_exclude_patterns(local), *temporary_files.PARTIAL_FILE_PATTERNS]
     )
-    tree = await tree_upload.scan_for_upload(client, local, top, excluded)
+    tree = await tree_upload.scan_for_upload(client, local, top, excluded, follow_links=options.follow_links)
     for path, error in tree.rejected:
         handle_error(path, error)
     stored, _ = await list_remote_tree(client, top, missing_ok=True)

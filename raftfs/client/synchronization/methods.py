@@ -39,6 +39,7 @@ class Sync[C](Namespace[C]):
         update: bool = False,
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
+        follow_links: bool = False,
         dry_run: bool = False,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -57,12 +58,21 @@ class Sync[C](Namespace[C]):
           also disables the check for a source that looks like an unmounted disk.
         - ``dry_run``: change nothing, and return a summary of what would be done.
 
-        ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also raises Conflict,
-        before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
-        InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
+        ``follow_links``, ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also
+        raises Conflict, before anything is uploaded, if a file would replace a directory or vice versa without
+        ``delete``; and InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted
+        disk.
         """
         options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), None, max_delete
+            delete,
+            update,
+            dry_run,
+            progress,
+            concurrency,
+            ExcludeRules(exclude),
+            None,
+            max_delete,
+            follow_links=follow_links,
         )
         return await local_sync.sync_to_store(self._client, Path(local), paths.normalize(remote), options, on_error)
 
@@ -155,6 +165,7 @@ class Sync[C](Namespace[C]):
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         resync: bool = False,
+        follow_links: bool = False,
         trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
         progress: bool | ProgressCallback | None = None,
@@ -167,8 +178,9 @@ class Sync[C](Namespace[C]):
         If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
         modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
         nor does the first sync after the store was rolled back. Renames are repeated as renames, and deletions come
-        last. Symbolic links in the store are synced as links. Other local links are followed for reading, but nothing
-        is written or deleted through them. If the store rejects a file, that error is raised after all other files.
+        last. Symbolic links in the store are synced as links. Other local links are read as by ``put_tree``, but
+        nothing is written or deleted through them. If the store rejects a file, that error is raised after all other
+        files.
 
         - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
           with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.
@@ -192,6 +204,7 @@ class Sync[C](Namespace[C]):
             concurrency=concurrency,
             max_delete=max_delete,
             resync=resync,
+            follow_links=follow_links,
             trash_days=trash_days,
         )
         return await sync_two_way(self._client, local, paths.normalize(remote), options, on_error)

@@ -123,7 +123,7 @@ def test_log_handlers_can_write_to_the_store(launcher: Launcher, cluster: LocalC
         os.mkdir("tree")
         os.symlink(os.__file__, "tree/link")
         with handler.lock:  # as while another thread logs
-            fs.put_tree("tree", PATH + "/tree")  # logs a warning on the event loop
+            fs.put_tree("tree", PATH + "/tree", follow_links=True)  # logs a warning on the event loop
         while b"symbolic link" not in fs.read(PATH + "/log"):
             pass
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -25,10 +26,11 @@ lazy from raftfs.client.local.names import ancestor_paths
 
 
 async def scan_for_upload(
-    client: StoreCalls, local: Path, top: str, excluded: ExcludeRules | None = None
+    client: StoreCalls, local: Path, top: str, excluded: ExcludeRules | None = None, *, follow_links: bool
 ) -> ScannedLocalTree:
     """Like ``scan_local_tree``, but do not follow a link whose counterpart in the store is a link too."""
-    tree = await to_thread(transfer.scan_local_tree, local, top, excluded)
+    scan = partial(transfer.scan_local_tree, local, top, excluded, follow_links=follow_links)
+    tree = await to_thread(scan, ())
     stored_links = set()
 
     async def look_up(path: str) -> None:
@@ -39,7 +41,7 @@ async def scan_for_upload(
     await transfer.for_each(tree.followed_links, look_up, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     if not stored_links:
         return tree
-    return await to_thread(transfer.scan_local_tree, local, top, excluded, stored_links)
+    return await to_thread(scan, stored_links)
 
 
 def warn_about_followed_links(links: Collection[str], sent: Iterable[str]) -> None:

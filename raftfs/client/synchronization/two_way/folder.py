@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -28,8 +29,9 @@ _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may
 class LocalSyncTree:
     """The state of the local directory during one run. Names are relative to ``path``; the root is ``""``."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, follow_links: bool) -> None:
         self.path = path
+        self._follow_links = follow_links
         self.sizes: dict[str, int] = {}  # of all files
         self.fingerprints: dict[str, tuple[int, ...]] = {}  # of the files, at the time of the comparison
         self.content_ids: dict[str, str] = {}  # see ``compute_content_id``
@@ -100,14 +102,15 @@ class LocalSyncTree:
         """List the tree. A link that was synced as a link is not followed, even if the user has made or renamed it."""
         known_links = {name: one.content_id for name, one in known.items() if one.content_id.endswith(LINK_MARK)}
         links = links_in_store | {paths.join(top, name) for name in known_links}
-        tree = transfer.scan_local_tree(self.path, top, excluded, links)
+        scan = partial(transfer.scan_local_tree, self.path, top, excluded, follow_links=self._follow_links)
+        tree = scan(links)
         gone = {content for name, content in known_links.items() if not os.path.islink(self.path / name)}
         renamed = set()
         for path in tree.followed_links:
             name = paths.relative_to(path, top)
             if name not in known and link_content_id(read_link(self.path / name) or b"") in gone:
                 renamed.add(path)
-        return transfer.scan_local_tree(self.path, top, excluded, links | renamed) if renamed else tree
+        return scan(links | renamed) if renamed else tree
 
     def _compute_content_id(self, name: str) -> str:
         if name in self.stored_links:

@@ -39,6 +39,7 @@ class TwoWayOptions(NamedTuple):
     concurrency: int
     max_delete: float | None
     resync: bool
+    follow_links: bool
     trash_days: float
 
 
@@ -94,7 +95,7 @@ async def _make_plan(
         del stored[name]
         partly_excluded.update(names.ancestor_paths(name))
     links = {entry.path for entry in stored.values() if stored_links.is_stored_link(entry)}
-    tree = LocalSyncTree(local)
+    tree = LocalSyncTree(local, follow_links=options.follow_links)
     await tree.scan(top, options.excluded, before, links, options.concurrency, on_error)
     is_guarded = not options.resync and options.max_delete != deletion_limit.NO_LIMIT_PERCENT
     if is_guarded:

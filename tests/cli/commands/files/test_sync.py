@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import time
@@ -201,10 +202,34 @@ def test_max_delete_aborts_and_resync_or_trash_preserves_the_files(raftfs: Raftf
 def test_two_way_sync_does_not_write_through_a_symlink(raftfs: Raftfs, photos: Path, home: Path) -> None:
     (photos / "a").rename(home / "outside")
     (photos / "a").symlink_to(home / "outside")
-    raftfs("sync", "--both", "photos", "raftfs:/linked")
+    raftfs("sync", "--both", "--follow-links", "photos", "raftfs:/linked")
     raftfs("put", "photos/two [2].jpg", "/linked/a/new.jpg")
-    done = raftfs("sync", "--both", "photos", "raftfs:/linked")
+    done = raftfs("sync", "--both", "--follow-links", "photos", "raftfs:/linked")
     assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exit_codes.FAILURE, True)
     assert os.listdir(home / "outside") == ["one.jpg"]
     assert raftfs("get", "-r", "/linked/a/.", "photos/a").code == 0
     assert sorted(os.listdir(home / "outside")) == ["new.jpg", "one.jpg"]
+
+
+@pytest.mark.parametrize("words", ["put -r photos/. /{}", "sync photos raftfs:/{}", "sync --both photos raftfs:/{}"])
+def test_links_that_leave_the_directory_are_uploaded_only_on_request(
+    raftfs: Raftfs, photos: Path, home: Path, words: str
+) -> None:
+    top = f"links-{len(words)}"
+    command = words.format(top).split()
+    (home / "photos-private").mkdir()
+    (home / "photos-private/secret").write_text("secret")
+    (photos / "inside").symlink_to("a")
+    (photos / "a/directory").symlink_to("../../photos-private")
+    (photos / "file").symlink_to(home / "photos-private/secret")
+
+    done = raftfs(*command)
+    assert done.code == exit_codes.FAILURE
+    listed = re.findall(r"photos/(\S+): a symbolic link leads out of the directory", done.err)
+    assert sorted(listed) == ["a/directory", "file", "inside/directory"]
+    assert raftfs("cat", f"/{top}/inside/one.jpg").out == "one"
+    assert [raftfs("stat", f"/{top}/{name}").code for name in listed] == [exit_codes.NOT_FOUND] * 3
+
+    assert raftfs(*command, "--follow-links").code == exit_codes.OK
+    assert raftfs("cat", f"/{top}/file", f"/{top}/a/directory/secret").out == "secretsecret"
+    assert raftfs("diff", f"raftfs:/{top}", "photos").code == exit_codes.OK

@@ -224,7 +224,12 @@ class SyncModel:
                 "interruption": interruption,
                 "at": at,
                 "hides_links": self._fault == "hides_links",
-                "options": {"exclude": [_EXCLUDE], "trash_days": int(self._fault != "no_trash"), **options},
+                "options": {
+                    "exclude": [_EXCLUDE],
+                    "trash_days": int(self._fault != "no_trash"),
+                    "follow_links": True,
+                    **options,
+                },
             },
             while_paused,
         )

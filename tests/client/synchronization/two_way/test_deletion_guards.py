@@ -57,10 +57,11 @@ def test_sync_is_rejected_if_a_disk_in_a_subdirectory_is_unmounted(
 def test_sync_is_rejected_if_a_symlink_points_to_an_unmounted_disk(pair: SyncPair, tmp_path: Path) -> None:
     write(tmp_path / "mnt", numbered_files(2))
     (pair.here / "link").symlink_to(tmp_path / "mnt")
-    pair.write_and_sync(numbered_files(10))
+    write(pair.here, numbered_files(10))
+    pair.sync(follow_links=True)
     (tmp_path / "mnt").rename(tmp_path / "disk")
     (tmp_path / "mnt").mkdir()
-    assert_sync_is_rejected(pair, "not mounted")
+    assert_sync_is_rejected(pair, "not mounted", follow_links=True)
     (pair.here / "link").unlink()
     assert pair.sync().removed_there == ["link", "link/0", "link/1"]
 

@@ -18,7 +18,8 @@ def outside(pair: SyncPair, tmp_path: Path) -> Path:
     write(tmp_path / "outside", OUTSIDE)
     for name in ("file", "dir"):
         (pair.here / name).symlink_to(tmp_path / "outside" / name)
-    pair.write_and_sync({"note": "note"})
+    write(pair.here, {"note": "note"})
+    pair.sync(follow_links=True)
     assert pair.read_remote() == OUTSIDE | {"note": "note"}
     return tmp_path / "outside"
 
@@ -26,14 +27,14 @@ def outside(pair: SyncPair, tmp_path: Path) -> Path:
 def test_remote_deletion_removes_the_symlink_but_not_its_target(pair: SyncPair, outside: Path) -> None:
     pair.remove_remote("dir")
     pair.remove_remote("file")
-    assert pair.sync().removed_here == ["dir", "file"]
+    assert pair.sync(follow_links=True).removed_here == ["dir", "file"]
     assert (os.listdir(pair.here), read(outside)) == (["note"], OUTSIDE)
-    assert (pair.sync().unchanged, pair.read_remote()) == (1, {"note": "note"})
+    assert (pair.sync(follow_links=True).unchanged, pair.read_remote()) == (1, {"note": "note"})
 
 
 def test_downloaded_version_replaces_the_symlink_but_not_its_target(pair: SyncPair, outside: Path) -> None:
     pair.write_remote("file", "new")
-    assert pair.sync().fetched == ["file"]
+    assert pair.sync(follow_links=True).fetched == ["file"]
     assert ((pair.here / "file").read_text(), read(outside)) == ("new", OUTSIDE)
 
 
@@ -43,7 +44,7 @@ def test_remote_changes_below_a_symlink_are_reported_but_not_applied_or_reverted
     pair.remove_remote("dir/deep")
     stored = pair.read_remote()
     for _ in range(2):
-        done = pair.sync()
+        done = pair.sync(follow_links=True)
         assert done.behind_links == ["dir/a", "dir/deep", "dir/deep/b", "dir/new", "dir/new/c"]
         assert (read(outside), sorted(os.listdir(outside / "dir")), pair.read_remote()) == (
             OUTSIDE,
@@ -51,7 +52,7 @@ def test_remote_changes_below_a_symlink_are_reported_but_not_applied_or_reverted
             stored,
         )
     write(outside, {"dir/a": "a conflict"})
-    assert "dir/a" in pair.sync().behind_links
+    assert "dir/a" in pair.sync(follow_links=True).behind_links
     assert (read(outside), pair.read_remote()) == (OUTSIDE | {"dir/a": "a conflict"}, stored)
 
 
@@ -106,3 +107,16 @@ def test_downloads_without_delete_write_through_symlinks(pair: SyncPair, outside
     with pytest.raises((errors.Conflict, OSError)):
         attrgetter(call)(pair.fs)(pair.top, pair.here)
     assert read(outside)["dir/deep/b"] == "b"
+
+
+def test_link_that_is_no_longer_followed_changes_neither_side(pair: SyncPair, outside: Path) -> None:
+    pair.write_remote("dir/new/c", "new")
+    pair.write_remote("file", "changed")
+    pair.remove_remote("dir/deep")
+    stored = pair.read_remote()
+    skipped = []
+    for _ in range(2):
+        pair.sync(on_error=lambda path, _: skipped.append(path.name))
+    assert skipped == ["dir", "file"] * 2
+    assert (read(outside), pair.read_remote()) == (OUTSIDE, stored)
+    assert sorted(os.listdir(outside / "dir")) == ["a", "deep"]
