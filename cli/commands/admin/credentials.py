@@ -1,13 +1,15 @@
 """Shared options and helpers of the commands for tokens, personal keys, users and bindings."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from raftfs.common.amounts import accept_minutes, parse_duration
 from raftfs.common.disk.private_files import open_private
+from raftfs.common.wording import plural
 from raftfs_cli.arguments.amounts import parsing_option
-lazy from raftfs.models import TokenEntry, Whoami
+from raftfs_cli.terminal import output
+lazy from raftfs.models import ShareEntry, TokenEntry, Whoami
 lazy from raftfs.models.sign_in import Binding
 
 
@@ -20,6 +22,21 @@ def reserving_secret_file(file: Path | None) -> Iterator[None]:
             cleanup.callback(file.unlink)
         yield
         cleanup.pop_all()
+
+
+def public_shares_among(shares: Iterable[ShareEntry]) -> list[ShareEntry]:
+    return [one for one in shares if one.type == "public"]
+
+
+def report_public_shares(creator: str, shares: Sequence[ShareEntry]) -> None:
+    """List the public shares and bucket policies that outlast a credential."""
+    if not shares or output.is_json_mode():
+        return
+    output.say(f"raftfs: still public: {plural(len(shares), 'share')} created by {creator}")
+    rows = [(f"  {one.name}", "bucket policy" if one.policy else "public share", one.path) for one in shares]
+    for line in output.align_columns(rows):
+        output.say(line)
+    output.say("raftfs: revoke one with `raftfs share delete NAME`")
 
 
 def parse_expiry(text: str | None) -> float | None:

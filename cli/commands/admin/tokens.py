@@ -4,7 +4,7 @@ import os
 import sys
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, NamedTuple
 
 import typer
 
@@ -15,14 +15,18 @@ from raftfs.common.wording import plural
 from raftfs.errors import ConfigError, Forbidden, RaftfsError
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin import personal_keys
-from raftfs_cli.commands.admin.credentials import grants_text, parse_expiry, reserving_secret_file
+from raftfs_cli.commands.admin.credentials import (
+    grants_text,
+    parse_expiry,
+    public_shares_among,
+    report_public_shares,
+    reserving_secret_file,
+)
 from raftfs_cli.terminal import output
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.common.net.tokens import digest_of, read_or_create_token, read_secret_file
 lazy from raftfs.models import ShareEntry, TokenEntry, Whoami
 lazy from raftfs.models.sign_in import Binding
-
-_SHARES_SHOWN_MAX: Final = 20
 
 app = typer.Typer(help="Manage access tokens, S3 access keys and permissions.")
 
@@ -94,7 +98,12 @@ def create(
     s3: _S3 = False,
     personal: _Personal = False,
     replace: Annotated[
-        bool, typer.Option("--replace", help="If NAME exists, revoke it and its service accounts in the same step.")
+        bool,
+        typer.Option(
+            "--replace",
+            help="If NAME exists, revoke it and its service accounts in the same step. "
+            "Its share links stay if only the secret changes.",
+        ),
     ] = False,
     expires: Annotated[
         str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
@@ -295,20 +304,14 @@ def revoke(
     ] = None,
     person: Annotated[
         str | None,
-        typer.Option(metavar="PROVIDER:SUB", help="Instead, revoke all sessions and personal keys of this person."),
+        typer.Option(metavar="PROVIDER:SUB", help="Instead, revoke all sessions, keys and links of this person."),
     ] = None,
     tokens: Annotated[
         bool, typer.Option("--tokens", help="With --person: also revoke the ordinary tokens that the person created.")
     ] = False,
     shares: Annotated[
-        bool | None,
-        typer.Option(
-            "--shares/--keep-shares",
-            help="Also revoke the share links and public paths that the token created, or keep them. "
-            "Default: ask on a terminal, otherwise keep them.",
-            show_default=False,
-        ),
-    ] = None,
+        bool, typer.Option("--shares", help="Also revoke the public shares and bucket policies that it created.")
+    ] = False,
     descendants: Annotated[
         bool,
         typer.Option(
@@ -318,16 +321,14 @@ def revoke(
     ] = False,
     personal: Annotated[bool, typer.Option("--personal", help="NAME is one of your own personal keys.")] = False,
 ) -> None:
-    """Revoke tokens and certificates, effective from the next request. Use --descendants if a token was stolen; it
-    also works after the token has been revoked. Files with the ACL public-read stay public: find them with `raftfs find
-    --public`, and make them private with `raftfs share revoke-acls`."""
+    """Revoke tokens and certificates with their share links, effective from the next request. Use --descendants if a
+    token was stolen; it also works after the token has been revoked. Files with the ACL public-read stay public: find
+    them with `raftfs find --public`, and make them private with `raftfs share revoke-acls`."""
     if personal:
-        if not names or len(names) > 1 or person is not None or tokens or shares is not None or descendants:
+        if not names or len(names) > 1 or person is not None or tokens or shares or descendants:
             raise typer.BadParameter("takes one NAME and no other option", param_hint="--personal")
         personal_keys.revoke(name=names[0])
         return
-    if descendants and shares is False:
-        raise typer.BadParameter("cannot be combined with --keep-shares", param_hint="--descendants")
     if person is not None:
         if names:
             raise typer.BadParameter("cannot be combined with NAME", param_hint="--person")
@@ -365,31 +366,30 @@ async def _list_descendants(name: str, client: AsyncClient) -> dict[str, list[st
     }
 
 
-def _revoke_tokens(names: list[str], shares: bool | None) -> None:
-    should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
+def _revoke_tokens(names: list[str], with_public: bool) -> None:
+    async def work(name: str, client: AsyncClient) -> list[ShareEntry]:
+        found = await client.shares.list(token=name)
+        await client.admin.tokens.revoke(name, shares=with_public)
+        return found
+
     # Checked first, because the caller may revoke its own token.
     has_auth = connection.run_with_client(_has_access_control)
     tokens = [] if output.is_json_mode() else connection.run_with_client(_list_tokens_if_permitted)
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
-        found = connection.run_with_client(partial(_list_token_share_links, name))
-        with_shares = bool(shares) or (should_prompt and bool(found) and _confirm_revoking_shares(name, found))
-        connection.run_with_client(partial(_revoke_token, name, with_shares))
-        revoked[name], kept[name] = (found, []) if with_shares else ([], found)
+        found = connection.run_with_client(partial(work, name))
+        revoked[name] = [one for one in found if with_public or one.type == "link"]
+        kept[name] = [] if with_public else public_shares_among(found)
     fields = {
         "revoked": names,
         "revoked_shares": [one.name for found in revoked.values() for one in found],
         "kept_shares": [one.name for found in kept.values() for one in found],
     }
-    suffixes = {name: f", with {_share_count_text(found)}" if found else "" for name, found in revoked.items()}
+    suffixes = {name: f", with {plural(len(found), 'share')}" if found else "" for name, found in revoked.items()}
     output.result(fields, *(f"{name}: revoked{suffix}" for name, suffix in suffixes.items()))
     for name, found in kept.items():
-        if found and shares is None and not output.is_json_mode():
-            output.say(
-                f"raftfs: {_share_count_text(found)} created by {name} can still be used. "
-                f"If the token was stolen, run: raftfs token revoke --shares {name}"
-            )
+        report_public_shares(name, found)
         left = [one for one in tokens if name in one.ancestors and not revoked.keys() & {one.name, one.parent}]
         if left:
             output.say(
@@ -399,17 +399,18 @@ def _revoke_tokens(names: list[str], shares: bool | None) -> None:
     _warn_if_auth_disabled(has_auth)
 
 
-def _revoke_person(person: str, shares: bool | None, tokens: bool, descendants: bool) -> None:
-    connection.run_with_client(
-        lambda client: client.admin.tokens.revoke_person(
-            person, shares=bool(shares), tokens=tokens, descendants=descendants
-        )
-    )
+def _revoke_person(person: str, shares: bool, tokens: bool, descendants: bool) -> None:
+    async def work(client: AsyncClient) -> list[ShareEntry]:
+        found = [] if shares or descendants else public_shares_among(await client.shares.list())
+        await client.admin.tokens.revoke_person(person, shares=shares, tokens=tokens, descendants=descendants)
+        return [one for one in found if f"person:{person}" in one.ancestors or one.maker == person]
+
+    kept = connection.run_with_client(work)
     extras = {"shares": shares, "tokens": tokens, "descendants": descendants}
-    revoked = ["sessions", "personal keys", *(name for name, is_set in extras.items() if is_set)]
-    output.result({"person": person, "revoked": revoked}, f"{person}: revoked {', '.join(revoked)}")
-    if shares is None and not descendants and not output.is_json_mode():
-        output.say("raftfs: share links that this person created stay valid; add --shares to revoke them")
+    revoked = ["sessions", "personal keys", "links", *(name for name, is_set in extras.items() if is_set)]
+    fields = {"person": person, "revoked": revoked, "kept_shares": [one.name for one in kept]}
+    output.result(fields, f"{person}: revoked {', '.join(revoked)}")
+    report_public_shares(person, kept)
 
 
 async def _list_tokens_if_permitted(client: AsyncClient) -> list[TokenEntry]:
@@ -417,27 +418,6 @@ async def _list_tokens_if_permitted(client: AsyncClient) -> list[TokenEntry]:
         return await client.admin.tokens.list()
     except Forbidden:
         return []
-
-
-async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareEntry]:
-    return await client.shares.list(token=name)
-
-
-async def _revoke_token(name: str, with_shares: bool, client: AsyncClient) -> None:
-    await client.admin.tokens.revoke(name, shares=with_shares)
-
-
-def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:
-    output.say(f"{name} created {_share_count_text(found)}:")
-    for line in output.align_columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN_MAX]]):
-        output.say(line)
-    if len(found) > _SHARES_SHOWN_MAX:
-        output.say(f"  and {len(found) - _SHARES_SHOWN_MAX:,} more")
-    return typer.confirm("Revoke the shares too? Do so if the token was stolen", err=True)
-
-
-def _share_count_text(shares: list[ShareEntry]) -> str:
-    return "1 share" if len(shares) == 1 else f"{len(shares):,} shares"
 
 
 @app.command()

@@ -7,13 +7,14 @@ import typer
 
 from raftfs.common.disk import text_files
 from raftfs.common.redaction import redact
-from raftfs.errors import AlreadyExists, ConfigError
+from raftfs.errors import AlreadyExists, ConfigError, Forbidden
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.admin.credentials import parse_expiry
+from raftfs_cli.commands.admin.credentials import parse_expiry, public_shares_among, report_public_shares
 from raftfs_cli.commands.admin.tokens import read_s3_secret
 from raftfs_cli.terminal import output
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.common.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, make_s3_secret
+lazy from raftfs.models import ShareEntry
 lazy from raftfs.models.users import AccessPolicy, ServiceAccount, User
 
 user_app = typer.Typer(help="Manage users: S3 keys whose permissions come from access policies.")
@@ -102,7 +103,8 @@ def create_user(
 def edit_user(
     name: _UserName, enabled: _Enabled = None, secret_file: _SecretFile = None, secret_env: _SecretVariable = None
 ) -> None:
-    """Enable or disable a user together with its service accounts and sessions, or replace its secret."""
+    """Enable or disable a user together with its service accounts and sessions, or replace its secret.
+    Disabling it ends its share links permanently."""
     secret = redact(_chosen_secret(secret_file, secret_env))
     if secret is None and enabled is None:
         raise typer.BadParameter("specify --enable, --disable, --secret-from or --secret-env")
@@ -111,8 +113,10 @@ def edit_user(
         await client.admin.users.show(name)  # or a mistyped name would create a user
         return await client.admin.users.set(name, secret=secret, enabled=enabled)
 
+    public = _find_public_shares(name) if enabled is False else []
     user = connection.run_with_client(work)
     output.result(user, f"{name}: changed; it is {_status_text(user)}")
+    report_public_shares(name, public)
 
 
 @user_app.command()
@@ -143,9 +147,11 @@ def list_users() -> None:
 @user_app.command("delete")
 @connection.with_client_options
 def delete_user(name: _UserName) -> None:
-    """Delete a user, and revoke its service accounts and sessions."""
+    """Delete a user, and revoke its service accounts, sessions and share links."""
+    public = _find_public_shares(name)
     connection.run_with_client(lambda client: client.admin.users.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
+    report_public_shares(name, public)
 
 
 @account_app.command("create")
@@ -194,10 +200,12 @@ def edit_account(
         document = ""
     if (secret, enabled, document) == (None, None, None):
         raise typer.BadParameter("specify --enable, --disable, --policy, --inherit, --secret-from or --secret-env")
+    public = _find_public_shares(name) if enabled is False else []
     account = connection.run_with_client(
         lambda client: client.admin.service_accounts.set(name, secret=secret, policy=document, enabled=enabled)
     )
     output.result(account, f"{name}: changed; it is {_status_text(account)}")
+    report_public_shares(name, public)
     _print_warnings(account)
 
 
@@ -218,9 +226,19 @@ def list_accounts(
 @account_app.command("delete")
 @connection.with_client_options
 def delete_account(name: _AccountName) -> None:
-    """Revoke a service account."""
+    """Revoke a service account and its share links."""
+    public = _find_public_shares(name)
     connection.run_with_client(lambda client: client.admin.service_accounts.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
+    report_public_shares(name, public)
+
+
+def _find_public_shares(name: str) -> list[ShareEntry]:
+    """Call this first, because the caller may be about to end its own access."""
+    try:
+        return public_shares_among(connection.run_with_client(lambda client: client.shares.list(token=name)))
+    except Forbidden:  # a user without policies can still manage its service accounts
+        return []
 
 
 def _read_document(file: Path) -> str:

@@ -273,5 +273,9 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         # Where the readers with a hold see the directory, or NULL if there are none or that is unknown.
         "ALTER TABLE directory_gone ADD COLUMN path TEXT",
     ),
+    11: (
+        # The temporary key that created a link, whose owner is that key's parent; see ``access.link_endings``.
+        "ALTER TABLE share ADD COLUMN temporary_key INTEGER",
+    ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

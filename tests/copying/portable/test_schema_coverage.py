@@ -41,7 +41,7 @@ CONFIGURATION = {
     "quota": "inode",
     "s3_key": "token",
     "setting": "",
-    "share": "id revision inode is_of_file",
+    "share": "id revision inode is_of_file temporary_key",
     "snapshot": "revision steady_end_ms",
     "token": "id is_workload bindings parent",
 }

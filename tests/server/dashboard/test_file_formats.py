@@ -177,18 +177,19 @@ def test_cluster_statistics_are_hidden_while_an_error_is_shown(browser: Browser,
 
 @pytest.mark.deep
 @pytest.mark.parametrize("with_shares", [True, False])
-def test_revoking_a_token_offers_to_revoke_its_shares(
+def test_revoking_a_token_offers_to_revoke_its_public_shares(
     browser: Browser, cluster: LocalCluster, client: Client, with_shares: bool
 ) -> None:
     name = f"sharer-{with_shares}"
     path = client.write(f"/{name}", b"").path
     with connect(cluster.url, token=client.admin.tokens.create(name, ["writer:/"])) as sharer:
         sharer.shares.create(path)
+        sharer.shares.create(path, public=True)
     log_in(browser, cluster, "tokens")
     browser.click(f'[aria-label="Revoke {name}"]')
-    offer = browser.find("dialog[open] label", "Also revoke the 1 share")
-    if not with_shares:
+    offer = browser.find("dialog[open] label", f"if it was stolen): {path}")
+    if with_shares:
         offer.click()
     browser.click("dialog button", "Revoke")
     browser.wait_gone(".table tr", name)
-    assert (path in [share.path for share in client.shares.list()]) is not with_shares
+    assert [share.type for share in client.shares.list() if share.path == path] == ([] if with_shares else ["public"])

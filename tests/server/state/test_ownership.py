@@ -228,7 +228,7 @@ def test_a_share_expires_no_later_than_its_token(driver: Driver) -> None:
 
 
 def test_revoking_a_token_revokes_only_its_own_shares(driver: Driver) -> None:
-    driver.do(share_command("of-earlier", "ci"), token=create_token(driver, "ci", "writer:/team"))
+    driver.do(ShareCreate("of-earlier", "/team", creator="ci"), token=create_token(driver, "ci", "writer:/team"))
     driver.do(TokenRevoke("ci"))
     driver.do(share_command("of-later", "ci"), token=create_token(driver, "ci", "writer:/team"))
     driver.do(share_command("of-other", "other"), token=create_token(driver, "other", "writer:/team"))

@@ -51,7 +51,8 @@ class Tokens[C](Namespace[C]):
         - ``requests_per_s``: the token's rate limit on each node. 0 means unlimited.
         - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``s3_secret``
           can retrieve the secret key later.
-        - ``replace``: if a different token has this name, revoke it and its service accounts in the same step.
+        - ``replace``: if a different token has this name, revoke it and its service accounts in the same step. Its
+          share links stay valid only if the grants and limits stay the same.
         - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
           administrator can allow that.
 
@@ -76,8 +77,8 @@ class Tokens[C](Namespace[C]):
     @call
     async def rotate(self, name: str, secret: str, *, timeout: float | None = None) -> None:
         """Give the S3 key ``name`` a new secret of 8 to 128 printable ASCII characters, in one step. The old secret and
-        its temporary keys stop working. The key keeps its permissions, expiry and service accounts, so revoke a stolen
-        key instead.
+        its temporary keys stop working. The key keeps its permissions, expiry, share links and service accounts, so
+        revoke a stolen key instead.
 
         Raises NotFound, Forbidden, and PreconditionFailed for a user or service account.
         """
@@ -101,10 +102,12 @@ class Tokens[C](Namespace[C]):
     async def revoke(
         self, name: str, *, shares: bool = False, descendants: bool = False, timeout: float | None = None
     ) -> None:
-        """Revoke an access token or certificate. The servers reject all further requests that use it.
+        """Revoke an access token or certificate, with its share links. The servers reject all further requests that
+        use it.
 
-        ``shares``: atomically also revoke the share links and public paths that it created. If the token no longer
-        exists, revoke those created by any earlier token with this name.
+        ``shares``: atomically also revoke the public shares and bucket policies that it created, which
+        ``shares.list(token=name)`` returns. If the token no longer exists, revoke those of any earlier token with this
+        name.
 
         ``descendants``: atomically also revoke the tokens, keys, shares and bindings that any token with this name
         created, directly or through others, as far as you may revoke them.
@@ -158,10 +161,10 @@ class Tokens[C](Namespace[C]):
         descendants: bool = False,
         timeout: float | None = None,
     ) -> None:
-        """Revoke all sessions and personal keys of a person, given as ``PROVIDER:SUB``. The person can sign in again
-        for as long as the provider and a binding allow it.
+        """Revoke all sessions, personal keys and share links of a person, given as ``PROVIDER:SUB``. The person can
+        sign in again for as long as the provider and a binding allow it.
 
-        - ``shares``: also revoke the share links and public paths that the person created.
+        - ``shares``: also revoke the public shares and bucket policies that the person created.
         - ``tokens``: also revoke the ordinary tokens that the person created as an administrator.
         - ``descendants``: also revoke all tokens, keys, shares and bindings that descend from the person.
 

@@ -16,6 +16,7 @@ from raftfs.models.binding_conditions import (
     reject_editable_claims,
 )
 from raftfs.models.sign_in import Binding, BindingList, BindingRequest
+from raftfs.server.api.access.revocation import write_revocation
 from raftfs.server.api.access.tokens import grants_json, lineage_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
@@ -55,7 +56,7 @@ class BindingRoutes(RouteGroup):
             reject_editable_claims(conditions, self._claims_in_use(body.provider))
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
         command = binding_command(request.path, body.provider, conditions, grants)
-        result = await self.service.proposer.write(command, write)
+        result = await write_revocation(self.service, command, write)
         stored = next(
             (one for one in self.service.reader.run_query(read_bindings, body.provider) if one.name == command.name),
             command,
@@ -77,7 +78,7 @@ class BindingRoutes(RouteGroup):
         raises=(NotFound,),
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        await self.service.proposer.write(commands.DeleteBinding(request.path), write)
+        await write_revocation(self.service, commands.DeleteBinding(request.path), write)
         return Response(status=204)
 
 

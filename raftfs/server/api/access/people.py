@@ -9,6 +9,7 @@ from raftfs.common.paths import normalize
 from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound
 from raftfs.models import TokenEntry, TokenList
 from raftfs.models.sign_in import PersonalKeyRequest
+from raftfs.server.api.access.revocation import write_revocation
 from raftfs.server.api.access.tokens import created_token_response, token_json
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -24,7 +25,7 @@ from raftfs.server.state.reads.access import read_personal_tokens
 
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,49}")
 _REVOKE_QUERY: Final = (
-    Parameter("shares", "Also revoke the shares that the person created.", FLAG_SCHEMA),
+    Parameter("shares", "Also revoke the public shares and bucket policies that the person created.", FLAG_SCHEMA),
     Parameter("tokens", "Also revoke the ordinary tokens that the person created as an administrator.", FLAG_SCHEMA),
     Parameter("descendants", "Also revoke all credentials that descend from the person.", FLAG_SCHEMA),
 )
@@ -82,7 +83,7 @@ class PeopleRoutes(RouteGroup):
             key = self.service.reader.run_query(find_token, name=request.path)
             if key is None or key.is_session or not person.is_same(key.person):
                 raise NotFound(f"you have no personal key {request.path!r}")
-            await self.service.proposer.write(command, write)
+            await write_revocation(self.service, command, write)
         return Response(status=204)
 
     @operation(
@@ -97,7 +98,7 @@ class PeopleRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/people/{name}",
-        "Revoke all sessions and personal keys of a person.",
+        "Revoke all sessions, personal keys and share links of a person.",
         text="The name is `PROVIDER:SUB`. Requires `admin:/`. The person can sign in again, unless the provider or the "
         "bindings prevent it.",
         query=_REVOKE_QUERY,
@@ -109,7 +110,7 @@ class PeopleRoutes(RouteGroup):
         command = RevokePerson(
             person.provider, person.subject, query.get("shares"), query.get("tokens"), query.get("descendants")
         )
-        await self.service.proposer.write(command, write)
+        await write_revocation(self.service, command, write)
         return Response(status=204)
 
     async def _list(self, request: Request, person: Person | None, *, with_sessions: bool) -> Response:

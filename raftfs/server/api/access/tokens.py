@@ -11,6 +11,7 @@ from raftfs.common.redaction import RedactedDict, redact
 from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
+from raftfs.server.api.access.revocation import require_replacement_ends_links, write_revocation
 from raftfs.server.api.access.s3_keys import restriction_of
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -29,8 +30,8 @@ from raftfs.server.state.reads.access import read_s3_secret
 
 _REVOKE_SHARES: Final = Parameter(
     "shares",
-    "Also revoke the shares that the token created, atomically. If no token has this name any longer, revoke the "
-    "shares of all tokens that previously had it.",
+    "Also revoke the public shares and bucket policies that the token created, atomically. If no token has this name "
+    "any longer, revoke the shares of all tokens that previously had it.",
     FLAG_SCHEMA,
 )
 _REVOKE_DESCENDANTS: Final = Parameter(
@@ -124,6 +125,7 @@ class TokenRoutes(RouteGroup):
             is_issuer=bool(body.issuer),
             is_rotation=bool(body.rotate),
         )
+        await require_replacement_ends_links(self.service, command, write)
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.run_query(find_token, name=body.name)
         if found is None:
@@ -188,7 +190,7 @@ class TokenRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/tokens/{name}",
-        "Revoke an access token.",
+        "Revoke an access token and its share links.",
         text="Requires the `admin` role on every path on which the token has permissions. For a user, or for a key or "
         "session of someone else, it requires `admin:/`.",
         responses={204: ResponseSpec("The token was revoked.")},
@@ -198,7 +200,7 @@ class TokenRoutes(RouteGroup):
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         """Revoke a token. After the response, it works only for stale reads on lagging nodes."""
         command = TokenRevoke(request.path, request.query.get("shares"), request.query.get("descendants"))
-        await self.service.proposer.write(command, write)
+        await write_revocation(self.service, command, write)
         return Response(status=204)
 
 

@@ -14,6 +14,7 @@ from raftfs.models import users as models
 from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
 from raftfs.server.api.access.access_policies import UNRESTRICTED_ONLY
 from raftfs.server.api.access.access_policy_translation import built_in_access_policy, check_attachments, restriction
+from raftfs.server.api.access.revocation import write_revocation
 from raftfs.server.api.access.tokens import grants_json
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -92,7 +93,7 @@ class UserRoutes(RouteGroup):
             is_enabled=body.enabled,
             built_in=_built_in_among(body.policies or ()),
         )
-        result = await self.service.proposer.write(command, write)
+        result = await write_revocation(self.service, command, write)
         user = self._find(name)
         if user is None:
             raise NotFound(f"{name} was deleted while the request was in progress", outcome="applied")
@@ -122,7 +123,7 @@ class UserRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/users/{name}",
-        "Delete a user, and revoke its service accounts and temporary keys.",
+        "Delete a user, and revoke its service accounts, temporary keys and share links.",
         text="Requires `admin:/`.",
         responses={204: ResponseSpec("The user was deleted.")},
         raises=(NotFound,),
@@ -132,7 +133,7 @@ class UserRoutes(RouteGroup):
         found = self.service.reader.run_query(find_token, name=request.path)
         if found is not None and found.policies is None:  # a missing one may be a retry, whose result is stored
             raise NotFound(f"there is no user {request.path!r}", outcome="not_applied")
-        await self.service.proposer.write(TokenRevoke(request.path), write)
+        await write_revocation(self.service, TokenRevoke(request.path), write)
         return Response(status=204)
 
     async def _require_current_state(self, request: Request) -> None:
@@ -228,7 +229,7 @@ class ServiceAccountRoutes(RouteGroup):
             is_enabled=body.enabled,
             restriction=grants,
         )
-        await self.service.proposer.write(command, write)
+        await write_revocation(self.service, command, write)
         return self._respond_after_write(name, 200)
 
     @json_write_endpoint(
@@ -243,7 +244,7 @@ class ServiceAccountRoutes(RouteGroup):
         may_be_retry = has_role("admin", ROOT) and self.service.reader.run_query(find_token, name=request.path) is None
         if not may_be_retry:
             self._load_visible(request.path)
-        await self.service.proposer.write(TokenRevoke(request.path), write)
+        await write_revocation(self.service, TokenRevoke(request.path), write)
         return Response(status=204)
 
     def _load_visible(self, name: str) -> Token:

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from raftfs.server.state.access.ancestors import decode_lineage
-from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, delete_tokens
+from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, revoke_tokens
 from raftfs.server.state.commands import Binding, ClaimCondition, Code, DeleteBinding, Result, SetBinding
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
@@ -92,7 +92,7 @@ class BindingCommandHandler:
 
     def _delete(self, binding: Binding) -> None:
         self._db.execute("DELETE FROM binding WHERE number = ?", (binding.number,))
-        delete_tokens(self._db, "instr(bindings, ?)", [encode_binding_numbers([binding])])
+        revoke_tokens(self._db, "instr(bindings, ?)", [encode_binding_numbers([binding])])
 
 
 def _validate_binding(command: SetBinding, rules: Rules) -> None:

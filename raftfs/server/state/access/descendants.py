@@ -9,7 +9,7 @@ import sqlite3
 
 from raftfs.common import paths, permissions
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, encode_lineage, person_ancestor_id
-from raftfs.server.state.access.tokens import decode_grants, delete_tokens_by_id, load_token
+from raftfs.server.state.access.tokens import decode_grants, load_token, revoke_tokens_by_id
 from raftfs.server.state.commands import Ancestor, Grant, Person
 
 
@@ -28,7 +28,7 @@ def revoke_descendants(db: sqlite3.Connection, ancestor_id: str, grants: list[Gr
     tokens = [token for token, stored in rows if is_unlimited or _administers(grants, decode_grants(stored))]
     rows = db.execute("SELECT id, path FROM share WHERE instr(lineage, ?)", (pattern,)).fetchall()
     shares = [(share,) for share, path in rows if is_unlimited or permissions.allows(grants, "publish", path)]
-    delete_tokens_by_id(db, tokens)
+    revoke_tokens_by_id(db, tokens)
     db.executemany("DELETE FROM share WHERE id = ?", shares)
     return len(tokens) + len(shares) + (_delete_bindings(db, pattern) if is_unlimited else 0)
 
@@ -44,7 +44,7 @@ def _delete_bindings(db: sqlite3.Connection, pattern: str) -> int:
     if numbers:
         db.execute("DELETE FROM binding WHERE instr(lineage, ?)", (pattern,))
         rows = db.execute("SELECT id, bindings FROM token WHERE kind IN ('session', 'key')")
-        delete_tokens_by_id(db, [token for token, stored in rows if not numbers.isdisjoint((stored or "").split())])
+        revoke_tokens_by_id(db, [token for token, stored in rows if not numbers.isdisjoint((stored or "").split())])
     return len(numbers)
 
 

@@ -20,6 +20,8 @@ from raftfs.server.state.access.descendants import (
     revoke_descendants,
     revoke_shares_of_former_tokens,
 )
+from raftfs.server.state.access.link_endings import find_links_of_person
+from raftfs.server.state.access.shares import delete_shares
 from raftfs.server.state.access.tokens import (
     check_person,
     delete_obsolete_tokens,
@@ -29,6 +31,7 @@ from raftfs.server.state.access.tokens import (
     load_token,
     owned_by,
     person_account,
+    revoke_tokens,
     validate_token_create,
 )
 from raftfs.server.state.commands import (
@@ -129,7 +132,11 @@ class SessionCommandHandler:
                 " ELSE account = ? END)",
                 (*values, person_account(person)),
             ).rowcount
-        revoked += delete_tokens(self._db, "provider = ? AND subject = ? AND (kind IS NOT NULL OR ?)", values)
+        if self._meta.format >= Since.LINKS_END_WITH_TOKEN:
+            links = find_links_of_person(self._db, person_account(person))
+            delete_shares(self._db, links)
+            revoked += len(links)
+        revoked += revoke_tokens(self._db, "provider = ? AND subject = ? AND (kind IS NOT NULL OR ?)", values)
         if has_lineage and with_shares:
             revoked += revoke_shares_of_former_tokens(self._db, person)
         if command.descendants:
@@ -178,7 +185,7 @@ class SessionCommandHandler:
         for key in list_personal_tokens(self._db, person, now_ms, is_session=False):
             if not _is_covered(key, grants):
                 if not (undecided and self._is_justified_by_own(key, [*bindings, *undecided])):
-                    delete_tokens(self._db, "id = ?", (key.id,))
+                    revoke_tokens(self._db, "id = ?", (key.id,))
                 continue
             self._db.execute(
                 "UPDATE token SET expires_at_ms = ?, bindings = ?, display_name = ? WHERE id = ?",

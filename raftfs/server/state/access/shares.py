@@ -1,15 +1,16 @@
 """Shares: paths that can be read without a token, either through a share link or publicly.
 
-As with a token, only the SHA-256 digest of a link's secret is stored. A share refers to a path, not to the file that
-was there at its creation. It ends with its bucket, and one with a ``revision`` also when the file's contents change. A
-share expires no later than the token that created it, except that it outlasts the sign-in on which a session or
-personal key depends. Expired shares are deleted when the next share is created.
+As with a token, only the SHA-256 digest of a link's secret is stored. A share ends with its file or directory
+(``share_endings``), and one with a ``revision`` also when the file's contents change. A link also ends with its
+credential (``link_endings``). A share expires no later than the token that created it, except that it outlasts the
+sign-in on which a session or personal key depends. Expired shares are deleted when the next share is created.
 
 A bucket policy is a single public share, so it is replaced, revoked and expired as a whole, and its document cannot
 outlive the access that it describes.
 """
 
 import sqlite3
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -37,14 +38,15 @@ _ANONYMOUS_WRITES: Final = ("put", "delete", "abort-uploads", "list-parts", "lis
 _policy_decoder: Final = msgspec.msgpack.Decoder(BucketPolicy)
 
 
-def _select(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Share]:
+def select_shares(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Share]:
+    """Return the shares that meet an SQL condition, even expired ones."""
     return list(map(_to_share, db.execute(f"SELECT * FROM share WHERE {condition} ORDER BY path, id", values)))
 
 
 def _to_share(row: tuple[Any, ...]) -> Share:
     lists, policy = row[10:12] or (True, None)  # format 4 lacks these columns
     (lineage,) = row[12:13] or (None,)  # format 5 this one
-    (is_of_file,) = row[13:] or (False,)  # and format 9 this one
+    (is_of_file,) = row[13:14] or (False,)  # and format 9 this one
     decoded = None if policy is None else _policy_decoder.decode(policy)
     values: tuple[Any, ...] = (*row[:9], bool(lists), decoded, decode_lineage(lineage), bool(is_of_file))
     return Share(*values)
@@ -56,13 +58,13 @@ def _encode_policy(policy: BucketPolicy) -> bytes:
 
 def load_share(db: sqlite3.Connection, share_id: int) -> Share | None:
     """Return the share with this id, if any. It may no longer be active."""
-    return next(iter(_select(db, "id = ?", (share_id,))), None)
+    return next(iter(select_shares(db, "id = ?", (share_id,))), None)
 
 
 def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
     """Return the share with this link digest or name, if any. It may no longer be active."""
     column, value = ("digest", digest) if digest is not None else ("name", name)
-    return next(iter(_select(db, f"{column} = ?", (value,))), None)
+    return next(iter(select_shares(db, f"{column} = ?", (value,))), None)
 
 
 def find_public_shares(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
@@ -71,14 +73,29 @@ def find_public_shares(db: sqlite3.Connection, path: str, now_ms: int) -> list[S
 
 
 def find_public_shares_of(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
-    found = _select(db, "digest IS NULL AND path = ?", (path,))
+    found = select_shares(db, "digest IS NULL AND path = ?", (path,))
     return [share for share in found if is_share_active(db, share, now_ms)]
 
 
 def find_public_shares_below(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
     condition = "digest IS NULL AND path > :top || '/' AND path < :top || '0'"  # '0' follows '/'
-    found = _select(db, condition, {"top": path.rstrip("/")})
+    found = select_shares(db, condition, {"top": path.rstrip("/")})
     return [share for share in found if is_share_active(db, share, now_ms)]
+
+
+def find_shares_within(db: sqlite3.Connection, path: str) -> list[Share]:
+    """Return all shares at or below a path other than the root. Every deletion calls this, so it only uses indexes."""
+    within = "path >= :path AND path < :path || '0' AND (path = :path OR path > :path || '/')"  # '0' follows '/'
+    rows = db.execute(
+        f"SELECT * FROM share INDEXED BY share_by_path WHERE digest IS NULL AND {within} UNION ALL"
+        f" SELECT * FROM share INDEXED BY share_link_by_path WHERE digest IS NOT NULL AND {within}",
+        {"path": path},
+    )
+    return [_to_share(row) for row in rows]
+
+
+def delete_shares(db: sqlite3.Connection, shares: Iterable[Share]) -> None:
+    db.executemany("DELETE FROM share WHERE id = ?", [(share.id,) for share in shares])
 
 
 def find_bucket_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:
@@ -88,12 +105,12 @@ def find_bucket_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:
         "digest IS NULL AND revision IS NULL AND path >= :path AND path < :path || '0'"  # '0' follows '/'
         " AND (path > :path || '/' OR path = :path AND (policy IS NOT NULL OR NOT lists))"
     )
-    return _select(db, condition, {"path": path})
+    return select_shares(db, condition, {"path": path})
 
 
 def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
     """Return the active shares, and those of files that a directory has replaced, so that they can be revoked."""
-    return [share for share in _select(db, "TRUE") if not _has_ended(db, share, now_ms)]
+    return [share for share in select_shares(db, "TRUE") if not _has_ended(db, share, now_ms)]
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
@@ -109,7 +126,7 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
         condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
     else:
         condition, values = "maker = ? AND created_ms >= ?", [name, token[1]]
-    return _select(db, condition, values)
+    return select_shares(db, condition, values)
 
 
 def _has_ended(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
@@ -131,7 +148,7 @@ def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
 
 def mark_shares_of_files(db: sqlite3.Connection) -> None:
     """Fill the column ``is_of_file`` of the shares that an earlier format has stored."""
-    for share in _select(db, "TRUE"):
+    for share in select_shares(db, "TRUE"):
         _mark_if_of_file(db, share.name, share.path)
 
 
@@ -183,7 +200,7 @@ class ShareCommandHandler:
                 )
         if not conflicting:
             self._free_capacity_or_reject(rules)
-        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in conflicting])
+        delete_shares(self._db, conflicting)
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
         expiry_ms = self._capped_expiry_time_ms(context, command.expires_ms)
         self._db.execute(
@@ -205,6 +222,12 @@ class ShareCommandHandler:
             self._db.execute("UPDATE share SET lists = 0 WHERE name = ?", (command.name,))
         if self._meta.format >= Since.ENDING_PUBLIC_ACCESS:
             _mark_if_of_file(self._db, command.name, command.path)
+        if command.digest is not None and self._meta.format >= Since.LINKS_END_WITH_TOKEN:
+            self._db.execute(
+                "UPDATE share SET temporary_key = (SELECT id FROM token WHERE id = ? AND kind = 'temporary')"
+                " WHERE name = ?",
+                (context.token, command.name),
+            )
         return Result(Code.CREATED, self._meta.revision)
 
     def set_bucket_policy(self, context: CommandContext, command: SetBucketPolicy) -> Result:
@@ -224,7 +247,7 @@ class ShareCommandHandler:
                 raise Rejected(Code.ALREADY_EXISTS, f"share {command.name!r} already exists: revoke it first")
             if not replaced:
                 self._free_capacity_or_reject(rules)
-        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
+        delete_shares(self._db, replaced)
         if policy is None:
             return Result(Code.OK, self._meta.revision)
         self._db.execute(
@@ -243,8 +266,7 @@ class ShareCommandHandler:
         return Result(Code.CREATED, self._meta.revision)
 
     def store(self, share: Share, inode: int | None) -> int:
-        """Store another cluster's share in place of the one with its name, and return its id. Its path need not exist,
-        because a share outlasts the deletion of a subdirectory."""
+        """Store another cluster's share in place of the one with its name, and return its id."""
         rules = self._meta.rules
         plain = ShareCreate(
             share.name, share.path, share.digest, share.password, None, share.creator, lists=share.lists
@@ -254,13 +276,15 @@ class ShareCommandHandler:
             _validate_policy(share.path, share.policy, rules)
             if (share.digest, share.revision) != (None, None):
                 raise Rejected(Code.INVALID, "a policy is neither a link nor limited to a version")
-        replaced = _select(self._db, "name = ? OR digest = ?", (share.name, share.digest))
+        if self._meta.format >= Since.SHARES_END_WITH_ENTRY and namespace.find(self._db, share.path) is None:
+            raise Rejected(Code.PRECONDITION_FAILED, "its file or directory does not exist")
+        replaced = select_shares(self._db, "name = ? OR digest = ?", (share.name, share.digest))
         if any(one.digest != share.digest for one in replaced):
             raise Rejected(Code.ALREADY_EXISTS, f"share {share.name!r} already exists: revoke it first")
         if not replaced:
             self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
             self._free_capacity_or_reject(rules)
-        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
+        delete_shares(self._db, replaced)
         policy = None if share.policy is None else _encode_policy(share.policy)
         share_id = self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode, lists,"
@@ -302,7 +326,7 @@ class ShareCommandHandler:
 
     def _find_conflicting_shares(self, command: ShareCreate) -> list[Share]:
         """Return the shares with the new share's name or link or, if it is public, the public share of its path."""
-        found = _select(
+        found = select_shares(
             self._db,
             "name = :name OR digest = :digest OR (:digest IS NULL AND digest IS NULL AND path = :path)",
             {"name": command.name, "digest": command.digest, "path": command.path},

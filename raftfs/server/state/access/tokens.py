@@ -20,6 +20,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.server.state.access.access_policies import grants_of_user
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
+from raftfs.server.state.access.link_endings import end_links_of_tokens, hand_over_shares
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import (
     AccountDetails,
@@ -109,11 +110,22 @@ def _is_ordinary(version: int) -> str:
 
 def delete_tokens(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
     """Delete the tokens that meet an SQL condition, with their S3 secrets and permanent dependent keys, and return the
-    number of the former."""
+    number of the former. Their links stay, as is right for a session that expires or is evicted."""
     # Dependent keys and secrets are found through the rows of their tokens, so they are deleted first.
     if _has_dependent_keys(db):
         _delete_rows(db, f"kind IS NULL AND parent IN (SELECT id FROM token WHERE {condition})", values)
     return _delete_rows(db, condition, values)
+
+
+def revoke_tokens(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
+    """Like ``delete_tokens``, but their links end too."""
+    end_links_of_tokens(db, condition, values)
+    return delete_tokens(db, condition, values)
+
+
+def revoke_tokens_by_id(db: sqlite3.Connection, tokens: Sequence[int]) -> None:
+    if tokens:
+        revoke_tokens(db, "id IN (SELECT value FROM json_each(?))", (json.dumps(tokens),))
 
 
 def delete_tokens_by_id(db: sqlite3.Connection, tokens: Sequence[int]) -> None:
@@ -369,6 +381,10 @@ class Tokens:
         ).fetchone()
         if count - expired >= rules.tokens_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
+        replaced = None
+        if self._meta.format >= Since.LINKS_END_WITH_TOKEN and existing is not None and self._is_unexpired(existing):
+            replaced = existing
+            self._end_links_of_replaced(replaced, command)
         if rotated is not None:
             retire_secret(self._db, rotated)
         if self._meta.format >= Since.LINEAGE:
@@ -388,6 +404,8 @@ class Tokens:
         assert token_id is not None
         if command.s3_secret is not None:
             self._db.execute("INSERT INTO s3_key VALUES (?, ?)", (token_id, command.s3_secret))
+        if replaced is not None:
+            hand_over_shares(self._db, replaced.id, token_id)
         if rotated is not None:
             hand_over(self._db, rotated, token_id)
         if command.is_issuer:
@@ -398,6 +416,15 @@ class Tokens:
                 (creator.provider, creator.subject, creator.name, command.name),
             )
         return Result(Code.CREATED, self._meta.revision)
+
+    def _end_links_of_replaced(self, replaced: Token, command: TokenCreate) -> None:
+        """A token keeps its links if only its secret changes. Only a rotation also keeps its service accounts."""
+        if not has_same_permissions(replaced, command):
+            end_links_of_tokens(self._db, "id = ?", (replaced.id,))
+        elif command.is_rotation:
+            end_links_of_tokens(self._db, "parent = ? AND kind = 'temporary'", (replaced.id,))
+        else:
+            end_links_of_tokens(self._db, "parent = ?", (replaced.id,))
 
     def _check_rotation(self, existing: Token | None, command: TokenCreate) -> Token:
         """Return the token that gets a new secret. Other changes would also widen or narrow its service accounts."""
@@ -415,6 +442,8 @@ class Tokens:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
         grants = load_token_grants(self._db, context.token)
         ended = [(one.id,) for one in shares if not context.token or permissions.allows(grants, "writer", one.path)]
+        # A session that revokes itself has signed out, and leaves its links as if it had expired.
+        end_links_of_tokens(self._db, "name = ? AND NOT (id = ? AND kind IS 'session')", (command.name, context.token))
         if self._delete("name = ?", (command.name,)) == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
         if ended:

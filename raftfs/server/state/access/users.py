@@ -15,6 +15,7 @@ from raftfs.common import paths
 from raftfs.server.state.access.access_policies import find_access_policy, store_access_policy
 from raftfs.server.state.access.dependents import check_account_details, encode_details, encode_restriction
 from raftfs.server.state.access.lineage import LineageGuard, store_lineage
+from raftfs.server.state.access.link_endings import end_links_of_tokens
 from raftfs.server.state.access.tokens import (
     check_grants,
     check_name,
@@ -230,6 +231,8 @@ class UserCommandHandler:
     def _store_status(self, name: str, is_enabled: bool | None) -> None:
         if is_enabled is not None:
             self._db.execute("UPDATE token SET is_disabled = ? WHERE name = ?", (None if is_enabled else 1, name))
+        if is_enabled is False:
+            end_links_of_tokens(self._db, "name = ?", (name,))
 
     def _find_unexpired(self, name: str) -> Token | None:
         found = find_token(self._db, name=name)

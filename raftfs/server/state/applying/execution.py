@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from raftfs.common.buckets import is_bucket_path
 from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.share_endings import end_shares_after
 from raftfs.server.state.applying.authors import record_authors
 from raftfs.server.state.applying.handlers import create_guarded_handlers
 from raftfs.server.state.applying.parts import StateParts
@@ -80,6 +81,9 @@ class CommandExecutor:
             self.counters.configuration += 1
         elif change.is_directory and change.kind not in ("created", "metadata"):  # rules and quotas follow directories
             self.counters.configuration += 1
+        if self._meta.format >= Since.SHARES_END_WITH_ENTRY:
+            ended = end_shares_after(self._parts.db, self._parts.rows, context, change)
+            self.counters.configuration += bool(ended)
         result = self._parts.tracker.after_operation(context, change, result)
         context.progress.changes.append(with_stored_ids(change, result))
         return result

@@ -4,6 +4,8 @@ from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN
 from raftfs.errors import DataTooNew, DataTooOld
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.link_endings import end_links_of_former_tokens
+from raftfs.server.state.access.share_endings import end_shares_without_entry
 from raftfs.server.state.access.shares import mark_shares_of_files
 from raftfs.server.state.applying.parts import StateParts
 from raftfs.server.state.commands import Code, Result
@@ -53,4 +55,8 @@ def switch_format(parts: StateParts, _context: CommandContext, command: c.Switch
     if present < Since.ENDING_PUBLIC_ACCESS <= version:
         start_ending_flags(db, meta.revision)
         mark_shares_of_files(db)
+    if present < Since.SHARES_END_WITH_ENTRY <= version:
+        end_shares_without_entry(db)
+    if present < Since.LINKS_END_WITH_TOKEN <= version:
+        end_links_of_former_tokens(db)
     return Result(Code.OK, meta.revision)

@@ -59,7 +59,7 @@ class RecordTokenUse(BaseCommand, frozen=True, tag="RecordTokenUse"):
 
 @declare(Weight.MODERATE, Space.NONE, Changes.CONFIGURATION, Standby.ACCEPTS, since=1)
 class TokenRevoke(BaseCommand, frozen=True, tag="TokenRevoke"):
-    """Revoke the token or client certificate entry with this name. ``shares``: also revoke the shares it created.
+    """Revoke the token or client certificate entry with this name, and its links. ``shares``: also its public shares.
     ``descendants``: also revoke all credentials that have an ancestor with this name."""
 
     name: str
@@ -228,8 +228,8 @@ class UpdateServiceAccount(BaseCommand, frozen=True, tag="UpdateServiceAccount")
 
 @declare(Weight.MODERATE, Space.NONE, Changes.CONFIGURATION, Standby.ACCEPTS, since=5)
 class RevokePerson(BaseCommand, frozen=True, tag="RevokePerson"):
-    """Revoke a person's sessions and personal keys and, on request, the shares and ordinary tokens they created.
-    ``descendants``: both of these, and all other credentials that descend from the person."""
+    """Revoke a person's sessions and personal keys with their links and, on request, the public shares and ordinary
+    tokens that they created. ``descendants``: both of these, and all else that descends from the person."""
 
     provider: str
     subject: str

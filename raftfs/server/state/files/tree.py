@@ -520,8 +520,9 @@ class FileTree:
 
     def end_shares_if_bucket(self, path: str) -> None:
         """Call this when a directory leaves a path, or arrives at one that was free. The latter ends the shares that an
-        earlier format or an import has left without a bucket. A bucket that is replaced keeps its shares."""
-        if is_bucket_path(path) and self.meta.format >= Since.ENDING_PUBLIC_ACCESS:
+        earlier format or an import has left without a bucket. A bucket that is replaced keeps its shares.
+        Only format 10 does this; see ``access.share_endings``."""
+        if is_bucket_path(path) and Since.ENDING_PUBLIC_ACCESS <= self.meta.format < Since.SHARES_END_WITH_ENTRY:
             end_shares_of_bucket(self.db, path)
 
     def add_directory(

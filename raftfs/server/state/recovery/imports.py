@@ -19,6 +19,7 @@ from raftfs.server.state.access.dependents import (
     encode_details,
     encode_restriction,
 )
+from raftfs.server.state.access.link_endings import end_links_of_tokens
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
     check_grants,
@@ -138,6 +139,8 @@ class ConfigurationImporter:
             hand_over(self._db, existing, token_id)
         else:  # the grants of an ordinary token's id never change
             self._check_new_token(context, command, existing)
+            if existing is not None:  # those that the source has kept are imported again
+                end_links_of_tokens(self._db, "id = ?", (existing.id,))
             token_id = self._replace_token(command)
         person = (None, None, None) if command.person is None else msgspec.structs.astuple(command.person)
         self._db.execute(
@@ -166,6 +169,8 @@ class ConfigurationImporter:
                 token_id,
             ),
         )
+        if command.is_disabled:
+            end_links_of_tokens(self._db, "id = ?", (token_id,))
         store_imported_owner(self._db, "token", token_id, command.owner)
         if not bindings:
             self._adopt_shares(token_id)

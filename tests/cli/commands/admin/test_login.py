@@ -296,12 +296,13 @@ def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
     assert asyncio.run(read()) == b"data"
 
 
-def test_shares_and_tokens_of_a_person_are_revoked_only_on_request(
+def test_public_shares_and_tokens_of_a_person_are_revoked_only_on_request(
     raftfs: Raftfs, cluster: LocalCluster, admin: Client, person: str
 ) -> None:
     admin.admin.bindings.create("company", "company", "groups", "staff", ["admin:/"])
     log_in(raftfs)
     assert [raftfs("token", "create", "service").code, raftfs("share", "create", "/team/file").code] == [0, 0]
+    assert raftfs("share", "create", "/team/file", "--public").code == 0
     for options, left in (((), (1, True)), (("--shares",), (0, True)), (("--tokens",), (0, False))):
         assert raftfs("token", "revoke", "--person", person, as_admin(cluster), *options).code == 0
         assert (len(admin.shares.list()), "service" in {one.name for one in admin.admin.tokens.list()}) == left

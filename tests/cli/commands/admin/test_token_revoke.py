@@ -1,15 +1,11 @@
-"""``raftfs token revoke`` offers to revoke the token's shares."""
+"""``raftfs token revoke`` ends the token's links, and lists its public shares."""
 
 import json
-import os
-import pty
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from raftfs.testing import LocalCluster
-from raftfs.testing.processes import raftfs_command
 from tests.cli.conftest import NO_ELECTIONS, Raftfs
 
 
@@ -31,36 +27,20 @@ def _share_count(raftfs: Raftfs) -> int:
     return len(json.loads(raftfs("share", "list", "--json").out)["shares"])
 
 
-def test_shares_option_also_revokes_the_shares_of_the_token(raftfs: Raftfs) -> None:
-    assert raftfs("token", "revoke", "--shares", "stolen").out == "stolen: revoked, with 1 share\n"
-    assert _share_count(raftfs) == 0
-
-
-def test_revoke_without_a_terminal_suggests_a_working_command(raftfs: Raftfs) -> None:
+def test_link_ends_and_public_share_is_listed(raftfs: Raftfs) -> None:
+    assert raftfs("--token", "@stolen", "share", "create", "/", "--public").code == 0
     done = raftfs("token", "revoke", "stolen")
-    assert (done.code, done.out, _share_count(raftfs)) == (0, "stolen: revoked\n", 1)
-    assert raftfs(*done.err.partition("run: raftfs ")[2].split()).code == 0
+    (left,) = json.loads(raftfs("share", "list", "--json").out)["shares"]
+    assert (done.code, done.out, left["type"]) == (0, "stolen: revoked, with 1 share\n", "public")
+    assert f"  {left['name']}  public share  /\n" in done.err
+    assert raftfs("token", "revoke", "--shares", "stolen").code == 0
     assert _share_count(raftfs) == 0
 
 
-def test_keep_shares_option_keeps_the_shares(raftfs: Raftfs) -> None:
-    done = raftfs("token", "revoke", "--keep-shares", "--json", "stolen")
-    assert (len(json.loads(done.out)["kept_shares"]), done.err, _share_count(raftfs)) == (1, "", 1)
-
-
-@pytest.mark.parametrize(("typed", "left"), [(b"y\n", 0), (b"n\n", 1)])
-def test_revoke_prompts_about_shares_on_a_terminal(raftfs: Raftfs, typed: bytes, left: int) -> None:
-    ours, theirs = pty.openpty()
-    try:
-        os.write(ours, typed)
-        command = [*raftfs_command(), "token", "revoke", "stolen"]
-        subprocess.run(command, stdin=theirs, stderr=theirs, stdout=subprocess.DEVNULL, check=True, timeout=60)
-        assert b"stolen created 1 share" in os.read(ours, 65536)
-    finally:
-        os.close(ours)
-        os.close(theirs)
-    assert _share_count(raftfs) == left
-    assert "stolen" not in raftfs("token", "list").out
+def test_shares_option_also_revokes_the_public_shares(raftfs: Raftfs) -> None:
+    assert raftfs("--token", "@stolen", "share", "create", "/", "--public").code == 0
+    done = raftfs("token", "revoke", "--shares", "stolen")
+    assert (done.out, done.err, _share_count(raftfs)) == ("stolen: revoked, with 2 shares\n", "", 0)
 
 
 @pytest.mark.parametrize(

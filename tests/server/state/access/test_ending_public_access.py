@@ -182,13 +182,12 @@ def test_shares_survive_a_rejected_transaction(driver):
         Rename("/other", "/b", replace=True),
         Copy("/other", "/b", replace=True),
         Undelete("/b", 1, replace=True),
-        Remove("/b/d", recursive=True),
         MakeDirectory("/b", exist_ok=True),
     ],
 )
-def test_shares_stay_while_their_bucket_does(driver, command):
+def test_shares_stay_while_their_paths_do(driver, command):
     share_everything(driver)
-    must(driver, MakeDirectory("/other"))
+    driver.put("/other/d/f", b"2", parents=True)
     before = shared_paths(driver)
     must(driver, command)
     assert shared_paths(driver) == before

@@ -165,7 +165,7 @@ def test_generations_are_limited_but_rotation_is_not(store: Store) -> None:
 def test_person_is_revoked_in_two_steps_without_harming_others(store: Store) -> None:
     store.must(binding("operators"))
     ann = store.sign_in(ANN, "operators")
-    store.must(link("ann-link"), store.create(token("helper"), ann))
+    store.must(c.ShareCreate("ann-share", "/team"), store.create(token("helper"), ann))
     store.must(binding("staff"), ann)
     store.must(link("bob-link"), store.sign_in(BOB, "staff"))
     store.must(c.RevokePerson("sso", "ann", created_tokens=True))

@@ -251,7 +251,9 @@ def test_revoking_a_person_can_include_their_shares_and_tokens(store: Store) -> 
     assert (grandchild.person, grandchild.creator) == (None, EDITOR)
     for name, token in (("a", session), ("b", key), ("c", other), ("d", grandchild)):
         store.must(c.ShareCreate(name, "/team/f", next(_digests), creator=token.name), token)
+    store.must(c.ShareCreate("public", "/team/f"), session)
     store.must(c.RevokePerson("company", "1"))
+    assert [one.name for one in store.reader.run_query(read_shares, store.now_ms)] == ["c", "d", "public"]
     assert store.works(session, key, child, grandchild, other) == [False, False, True, True, True]
     store.assert_rejected(c.RevokePerson("company", "1"), Code.NOT_FOUND)
     store.must(c.RevokePerson("company", "1", shares=True))

@@ -64,9 +64,8 @@ def test_a_link_is_found_by_its_digest_until_it_is_revoked(driver: Driver) -> No
     assert not driver.reader.run_query(is_share_valid, share, driver.now_ms)
 
 
-def test_share_survives_a_restart_and_the_removal_of_its_file(driver: Driver) -> None:
+def test_share_survives_a_restart(driver: Driver) -> None:
     share = _create(driver, LINK)
-    driver.do(Remove("/a/f"))
     driver.reopen()
     assert driver.reader.run_query(read_shares, driver.now_ms) == [share]
 

@@ -32,7 +32,7 @@ export function askToDisable(credential, changed) {
     await setEnabled(credential, false);
     notify(`Disabled ${name}`);
     changed();
-  }, noAuthWarning(), make("p", {}, `Requests with this ${KINDS[kind].noun} will be rejected until it is enabled again.`),
+  }, noAuthWarning(), make("p", {}, `Requests with this ${KINDS[kind].noun} will be rejected until it is enabled again. Its share links end permanently.`),
   accounts.length ? make("p", {}, `This also applies to its ${formatQuantity(accounts.length, "service account")}.`) : null,
   isOwn ? make("p", {class: "warn"}, "You will be signed out, and only another administrator can enable it again.") : null);
 }
@@ -52,9 +52,10 @@ export function askToEnable(credential, changed) {
 export async function askToRevoke({name, kind, accounts}, all, changed) {
   const id = encodeURIComponent(name);
   // A token must be revocable even if its shares cannot be listed.
-  const shares = await getJson(`v1/shares?token=${id}`, {retryMs: 0}).then(found => found.shares.length, () => 0);
-  const sharesText = formatQuantity(shares, "share");
-  const box = shares ? make("input", {type: "checkbox", checked: true}) : null;
+  const shares = await getJson(`v1/shares?token=${id}`, {retryMs: 0}).then(found => found.shares, () => []);
+  const publicPaths = shares.filter(share => share.type === "public").map(share => share.path);
+  const sharesText = formatQuantity(publicPaths.length, "public share");
+  const box = publicPaths.length ? make("input", {type: "checkbox"}) : null;
   const tokens = all.filter(one => one.ancestors?.includes(name) && one.name !== name).length;
   const descendantsBox = tokens ? make("input", {type: "checkbox"}) : null;
   showForm(`Revoke ${name}?`, "Revoke", async () => {
@@ -66,9 +67,9 @@ export async function askToRevoke({name, kind, accounts}, all, changed) {
       notify(`Revoked ${name}${box?.checked ? ` and ${sharesText}` : ""}`);
     }
     await changed();
-  }, make("p", {}, `All further requests with this ${KINDS[kind].noun} will be rejected. This cannot be undone.`),
+  }, make("p", {}, `All further requests with this ${KINDS[kind].noun} will be rejected, and its share links end. This cannot be undone.`),
   accounts.length ? make("p", {}, "Its service accounts will be revoked, too.") : null,
-  box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`),
+  box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen): ${publicPaths.join(", ")}`),
   descendantsBox && make("label", {}, descendantsBox,
     ` Also revoke all its descendants: ${formatQuantity(tokens, "token")}, and any shares and bindings (do this if it was stolen)`));
 }

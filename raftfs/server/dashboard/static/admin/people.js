@@ -29,9 +29,9 @@ function askToRevoke(person) {
     await request("DELETE", `v1/people/${encodeURIComponent(person)}${box.checked ? "?shares&tokens" : ""}`);
     notify(`Revoked ${person}`);
     await reload();
-  }, make("p", {}, "All of this person's sessions and personal keys are revoked immediately. To keep them from signing in again, " +
+  }, make("p", {}, "All of this person's sessions, personal keys and share links are revoked immediately. To keep them from signing in again, " +
     "also remove them from their groups at the identity provider."),
-  make("label", {}, box, " Also revoke the shares and access tokens that they created (do this if their account was stolen)"));
+  make("label", {}, box, " Also revoke the public shares and access tokens that they created (do this if their account was stolen)"));
 }
 
 const view = tableView("people", "People", null, ["Identity", "Name", "Sessions", "Personal keys", ""], body,
