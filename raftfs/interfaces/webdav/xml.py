@@ -2,14 +2,13 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
-from xml.etree import ElementTree
+from typing import Final
 from xml.etree.ElementTree import Element
 
+from raftfs.common.xml_parsing import InvalidXml, XmlTooLarge, parse_xml
 from raftfs.interfaces.webdav.errors import DavError
 
 XML_ELEMENTS_MAX: Final = 2000  # elements and attributes in a WebDAV request
-XML_LEVELS_MAX: Final = 100
 
 DAV: Final = "{DAV:}"
 LANG: Final = "{http://www.w3.org/XML/1998/namespace}lang"
@@ -17,36 +16,12 @@ _NEEDS_ESCAPING: Final = re.compile('[&<>"\r]|[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U
 _ESCAPES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#13;"}
 
 
-class _LimitedTreeBuilder(ElementTree.TreeBuilder):
-    """Rejects document type declarations, and documents that are too deep or too large."""
-
-    _depth = _count = 0
-
-    def doctype(self, *_: object) -> None:
-        raise DavError(400, "document type declarations are not allowed in a request")
-
-    def start(self, tag: Any, attributes: dict[Any, Any]) -> Element:
-        self._depth += 1
-        self._count += 1 + len(attributes)
-        if self._depth > XML_LEVELS_MAX:
-            raise DavError(400, f"the XML in the request is nested too deeply; the limit is {XML_LEVELS_MAX} levels")
-        if self._count > XML_ELEMENTS_MAX:
-            raise DavError(
-                413, f"the XML in the request has too many elements and attributes; the limit is {XML_ELEMENTS_MAX}"
-            )
-        return super().start(tag, attributes)
-
-    def end(self, tag: str) -> Element:
-        self._depth -= 1
-        return super().end(tag)
-
-
 def parse(document: bytes | str) -> Element:
     """Parse a document and return its root element. Raises DavError."""
     try:
-        return ElementTree.fromstring(document, ElementTree.XMLParser(target=_LimitedTreeBuilder()))
-    except (ElementTree.ParseError, ValueError, LookupError) as error:
-        raise DavError(400, f"the request body is not valid XML: {error}") from None
+        return parse_xml(document, XML_ELEMENTS_MAX)
+    except InvalidXml as error:
+        raise DavError(413 if isinstance(error, XmlTooLarge) else 400, str(error)) from None
 
 
 def escape(text: str) -> str:

@@ -11,12 +11,13 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, TypeAlias
 from xml.etree import ElementTree
-from xml.parsers.expat import ExpatError
 
+from raftfs.common.xml_parsing import InvalidXml, parse_xml
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.interfaces.s3.protocol.ignored_names import log_ignored
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
+_ELEMENTS_MAX: Final = 200_000  # CompleteMultipartUpload lists up to 10,000 parts
 _DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _ESCAPES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#13;"}
 _NEEDS_ESCAPE: Final = re.compile("[&<>\x00-\x08\x0b-\x1f\ufffe\uffff]")
@@ -174,11 +175,9 @@ class Element:
 
 def parse(body: bytes, root: str, schema: Schema) -> Element:
     """Parse a request body and return its element ``root``. Elements not in ``schema`` are logged and removed."""
-    if b"<!DOCTYPE" in body or b"<!ENTITY" in body:  # no client needs them, and entities can expand to any size
-        raise S3Error("MalformedXML")
     try:
-        tree = ElementTree.fromstring(body)
-    except ElementTree.ParseError, ExpatError, ValueError, LookupError:
+        tree = parse_xml(body, _ELEMENTS_MAX)
+    except InvalidXml:
         raise S3Error("MalformedXML") from None
     found = Element(tree)
     if found.name != root:
