@@ -4,7 +4,7 @@ Clients read them as points in time. Nodes therefore reject them as the names of
 """
 
 import re
-from datetime import datetime, timedelta
+from datetime import datetime, time, timedelta
 from typing import Final
 
 from raftfs.common.amounts import accept_minutes, parse_duration
@@ -17,9 +17,13 @@ def parse_relative_time(text: str, now: datetime) -> datetime | None:
     """Return the time that ``text`` means at ``now``, which must be in the local time zone, or None if it is not a
     relative time. A naive result is in local time."""
     text = text.strip().lower()
-    if text in ("now", "today", "yesterday"):
-        midnight = now.replace(hour=0, minute=0, second=0, microsecond=0)
-        return {"now": now, "today": midnight, "yesterday": now - timedelta(days=1)}[text]
+    if text == "now":
+        return now
+    # These two are naive, because the offset from UTC may have changed since.
+    if text == "today":
+        return datetime.combine(now.date(), time.min)
+    if text == "yesterday":
+        return datetime.combine(now.date() - timedelta(days=1), now.time())
     try:
         if (seconds := _parse_time_ago_s(text)) is not None:
             return now - timedelta(seconds=seconds)

@@ -75,3 +75,17 @@ def test_relative_and_absolute_times_are_parsed(text: str | datetime, found: str
 def test_invalid_and_future_times_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest, match=r"is not a valid time|is in the future"):
         to_past_datetime(text, datetime(2026, 12, 22, 14, 30, 15).astimezone())
+
+
+@pytest.mark.parametrize(
+    ("now", "text", "found"),
+    [
+        ("2026-03-29 15:00", "today", "2026-03-29T00:00:00+01:00"),
+        ("2026-10-25 15:00", "today", "2026-10-25T00:00:00+02:00"),
+        ("2026-03-30 00:30", "yesterday", "2026-03-29T00:30:00+01:00"),
+        ("2026-10-25 23:30", "yesterday", "2026-10-24T23:30:00+02:00"),
+        ("2026-03-29 15:00", "24h", "2026-03-28T14:00:00+01:00"),
+    ],
+)
+def test_days_follow_the_calendar_when_the_clocks_change(now: str, text: str, found: str) -> None:
+    assert to_past_datetime(text, datetime.fromisoformat(now).astimezone()).isoformat() == found
