@@ -7,6 +7,7 @@ a piece of the reserve. When it returns, the processor repeats the write.
 
 Python's own handlers run later and in the main thread, so this one is a ``ctypes`` callback. That is safe because the
 signal is synchronous: it interrupts SQLite at a write to the index, where it holds no lock but that of its connection.
+The process may belong to an application with a handler of its own, which gets all other signals.
 """
 
 import ctypes
@@ -23,12 +24,19 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.disk.mounts import read_mounts
 from raftfs.common.disk.space import Space
 
 log = logging.getLogger(__name__)
 
+_COPY_ON_WRITE_FILE_SYSTEMS: Final = frozenset({"bcachefs", "btrfs", "nilfs2", "zfs"})
+_MACHINES_WITH_OTHER_STRUCTURES: Final = ("alpha", "mips", "parisc", "s390", "sparc")
+
 _SA_SIGINFO: Final = 4
+_SA_RESETHAND: Final = 0x8000_0000
 _BUS_ADRERR: Final = 2
+_REPEATING_CODES: Final = range(1, 5)  # of the faults that occur again when the handler returns
+_DEFAULT_AND_IGNORE: Final = (None, 1)  # SIG_DFL and SIG_IGN as pointers
 _UNEXPLAINED_FAULTS_MAX: Final = 20  # in a row; a few are normal, because space may have been freed in the meantime
 _REPEATED_FAULT_S: Final = 1.0  # a fault this soon after the previous one continues the row
 
@@ -45,9 +53,12 @@ class _SignalAction(ctypes.Structure):
     _fields_ = (
         ("handler", ctypes.c_void_p),
         ("mask", ctypes.c_ubyte * 128),
-        ("flags", ctypes.c_int),
+        ("flags", ctypes.c_uint),
         ("restorer", ctypes.c_void_p),
     )
+
+
+_HandlerFunction: Final = ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
 
 class _Guard:
@@ -87,9 +98,50 @@ class _Guard:
         time.sleep(limits.SPACE_POLL_S)
 
 
+class _Handler:
+    """The signal handler of all guards. It is never freed, because a later handler of the host may call it."""
+
+    def __init__(self) -> None:
+        self._callback = _HandlerFunction(self._handle)
+        self._address = ctypes.cast(self._callback, ctypes.c_void_p).value
+        self._previous = _SignalAction()
+        self._is_installed = False
+
+    def install(self) -> None:
+        # If the host has since put its handler in front of this one, the two would call each other forever.
+        if not self._is_installed or _sigaction(None).handler in _DEFAULT_AND_IGNORE:
+            self._previous = _sigaction(None)
+            _sigaction(_SignalAction(handler=self._address, flags=_SA_SIGINFO))
+            self._is_installed = True
+
+    def uninstall(self) -> None:
+        if _sigaction(None).handler == self._address:
+            _sigaction(self._previous)
+            self._is_installed = False
+
+    def _handle(self, number: int, info_address: int, context: int) -> None:
+        is_handled = False
+        try:
+            is_handled = _try_make_space(_SignalInfo.from_address(info_address))
+        finally:
+            if not is_handled:
+                self._pass_on(number, info_address, context)
+
+    def _pass_on(self, number: int, info_address: int, context: int) -> None:
+        previous = self._previous
+        if previous.handler not in _DEFAULT_AND_IGNORE and not previous.flags & _SA_RESETHAND:
+            # A handler that takes only the number ignores the other arguments.
+            _HandlerFunction(previous.handler)(number, info_address, context)
+            return
+        _sigaction(previous)  # only the kernel can apply this action
+        self._is_installed = False
+        if _SignalInfo.from_address(info_address).code not in _REPEATING_CODES:
+            signal.raise_signal(signal.SIGBUS)  # delivered when this handler returns
+
+
 _guards: Final[list[_Guard]] = []
 _guards_lock: Final = threading.Lock()
-_previous_action: Final = _SignalAction()
+_handler: Final = _Handler()
 
 
 @contextmanager
@@ -99,14 +151,12 @@ def guard_mapped_writes(space: Space, *, may_wait: Callable[[], bool] = lambda: 
     Once the reserve is exhausted, the writing thread waits for free space as long as ``may_wait`` returns True. After
     that, the process exits with status 1. Any other SIGBUS has its usual effect.
     """
-    if sys.platform != "linux":
+    if not _needs_guard(space.directory):
         yield
         return
     guard = _Guard(space, may_wait)
     with _guards_lock:
-        if not _guards:
-            action = _SignalAction(handler=ctypes.cast(_HANDLER, ctypes.c_void_p), flags=_SA_SIGINFO)
-            _set_action(action, _previous_action)
+        _handler.install()
         _guards.append(guard)
     try:
         yield
@@ -114,29 +164,35 @@ def guard_mapped_writes(space: Space, *, may_wait: Callable[[], bool] = lambda: 
         with _guards_lock:
             _guards.remove(guard)
             if not _guards:
-                _set_action(_previous_action)
+                _handler.uninstall()
 
 
-def _set_action(action: _SignalAction, previous: _SignalAction | None = None) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.sigaction(signal.SIGBUS, ctypes.byref(action), None if previous is None else ctypes.byref(previous)):
-        raise OSError(ctypes.get_errno(), "cannot set the handler of SIGBUS")
-
-
-def _handle_signal(_number: int, info_address: int, _context: int) -> None:
-    is_handled = False
+def _needs_guard(directory: Path) -> bool:
+    if sys.platform != "linux" or os.uname().machine.startswith(_MACHINES_WITH_OTHER_STRUCTURES):
+        return False
     try:
-        info = _SignalInfo.from_address(info_address)
-        if info.code == _BUS_ADRERR and (file := _find_writable_mapping(info.address)) is not None:
-            guard = next((one for one in _guards.copy() if file.is_relative_to(one.directory)), None)
-            is_handled = guard is not None and guard.try_make_space(file)
-    finally:
-        if not is_handled:
-            _set_action(_previous_action)
-            signal.raise_signal(signal.SIGBUS)  # delivered when this handler returns
+        mounts = read_mounts()
+    except OSError:  # without /proc, the handler could not find the file of a fault either
+        return False
+    path = directory.resolve()
+    mount = next((mounts[one] for one in (path, *path.parents) if one in mounts), None)
+    return mount is None or mount.type in _COPY_ON_WRITE_FILE_SYSTEMS  # a chroot can hide its mount
 
 
-_HANDLER: Final = ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)(_handle_signal)
+def _sigaction(action: _SignalAction | None) -> _SignalAction:
+    """Set the action for SIGBUS, if one is given, and return the one before."""
+    before = _SignalAction()
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.sigaction(signal.SIGBUS, None if action is None else ctypes.byref(action), ctypes.byref(before)):
+        raise OSError(ctypes.get_errno(), "cannot set the handler of SIGBUS")
+    return before
+
+
+def _try_make_space(info: _SignalInfo) -> bool:
+    if info.code != _BUS_ADRERR or (file := _find_writable_mapping(info.address)) is None:
+        return False
+    guard = next((one for one in _guards.copy() if file.is_relative_to(one.directory)), None)
+    return guard is not None and guard.try_make_space(file)
 
 
 def _find_writable_mapping(address: int) -> Path | None:

@@ -3,6 +3,7 @@
 import signal
 import subprocess
 import sys
+import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -29,6 +30,32 @@ with guards[sys.argv[2]], open(directory / "mapped file", "r+b") as file, mmap.m
     print("mapped", flush=True)
     sys.stdin.read()
     memory[:3] = b"new"
+"""
+
+# An application that repairs the faults in its own mapped file.
+HOST = """
+import ctypes, mmap, pathlib, sys, tempfile
+from raftfs.common.disk.mapped_writes import _HandlerFunction, _SignalAction, _SignalInfo, _sigaction
+from raftfs.common.disk.mapped_writes import guard_mapped_writes
+from raftfs.common.disk.space import Space
+
+space = Space(pathlib.Path(sys.argv[1]))
+file = tempfile.TemporaryFile()
+file.truncate(4096)
+memory = mmap.mmap(file.fileno(), 0)
+address = ctypes.addressof(ctypes.c_char.from_buffer(memory))
+faults = []
+
+@_HandlerFunction
+def repair(number, info, context):
+    faults.append(_SignalInfo.from_address(info).address)
+    file.truncate(4096)
+
+own = _SignalAction(handler=ctypes.cast(repair, ctypes.c_void_p), flags=4)
+
+def fault():
+    file.truncate(0)
+    ctypes.memset(address, 1, 1)
 """
 
 
@@ -84,15 +111,45 @@ def test_tool_without_reserve_reports_the_full_disk(disk: Path) -> None:
     assert b"no space left for" in errors
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="the handler is only for Linux")
 @pytest.mark.parametrize("cause", ["truncation", "kill"])
-def test_other_bus_errors_stay_fatal_and_leave_the_reserve(tmp_path: Path, cause: str) -> None:
-    Space(tmp_path, RESERVE_PIECE_BYTES).measure()
-    with mapped_writer(tmp_path, "node") as writer:
+def test_other_bus_errors_stay_fatal_and_leave_the_reserve(disk: Path, cause: str) -> None:
+    Space(disk, RESERVE_PIECE_BYTES).measure()
+    with mapped_writer(disk, "node") as writer:
         if cause == "truncation":
-            (tmp_path / "mapped file").write_bytes(b"")
+            (disk / "mapped file").write_bytes(b"")
         else:
             writer.send_signal(signal.SIGBUS)
         writer.communicate()
     assert writer.returncode == -signal.SIGBUS
-    assert (tmp_path / "reserve").stat().st_size == RESERVE_PIECE_BYTES
+    assert (disk / "reserve").stat().st_size == RESERVE_PIECE_BYTES
+
+
+def run_host(directory: Path, steps: str) -> None:
+    script = HOST + textwrap.dedent(steps)
+    subprocess.run([sys.executable, "-c", script, str(directory)], check=True, timeout=120)
+
+
+def test_handler_of_the_host_gets_its_faults_and_outlasts_the_guard(disk: Path) -> None:
+    run_host(
+        disk,
+        """
+        default = _sigaction(None)
+        _sigaction(own)
+        with guard_mapped_writes(space):
+            guarding = _sigaction(None).handler
+            fault()
+            assert _sigaction(None).handler == guarding != own.handler
+        assert _sigaction(None).handler == own.handler
+
+        _sigaction(default)
+        with guard_mapped_writes(space):
+            _sigaction(own)
+        fault()
+        assert faults == [address, address]
+        """,
+    )
+
+
+def test_other_file_systems_get_no_handler(tmp_path: Path) -> None:
+    with small_disk(tmp_path, MIB):
+        run_host(tmp_path, "with guard_mapped_writes(space): assert _sigaction(None).handler is None")
