@@ -7,6 +7,7 @@ docstrings of the keys are the configuration reference.
 import ipaddress
 import os
 import re
+import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Self, TypeAlias
@@ -25,7 +26,7 @@ from pydantic import (
 
 from raftfs import limits
 from raftfs.common import amounts
-from raftfs.common.disk import remote_spellings, toml_files
+from raftfs.common.disk import remote_spellings, text_files
 from raftfs.common.net.addresses import NEEDS_BRACKETS, lacks_brackets, names_this_machine
 from raftfs.common.net.addresses import in_the_clear as in_the_clear
 from raftfs.common.net.addresses import is_loopback as is_loopback
@@ -102,9 +103,11 @@ class ConfigModel(BaseModel):
             raise TypeError(f"path must be a str or a path, not {type(path).__name__}")
         path = Path(path)
         try:
-            values = toml_files.read(path)
+            values = tomllib.loads(text_files.read(path))
         except OSError as error:
             raise ConfigError(f"cannot read configuration {path}: {error.strerror}") from error
+        except text_files.NotTextError as error:
+            raise ConfigError(f"cannot read configuration {path}: {error}") from error
         except ValueError as error:
             raise ConfigError(f"configuration {path} is not valid TOML: {error}") from error
         values |= {key: value for key, value in overrides.items() if value is not None}

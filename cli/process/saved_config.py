@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from raftfs.common.disk import fsync
+from raftfs.common.disk import fsync, text_files
 from raftfs.common.net.tls import client_context
 from raftfs.common.thread_pool import to_thread
 from raftfs.config import NodeConfig
@@ -79,7 +79,7 @@ def _load_if_different(given: Path, saved: Path, node_id: str | None) -> NodeCon
 def _read_keys(path: Path) -> dict[str, Any]:
     """Return no keys for a missing or malformed file. Loading that file reports the reason."""
     try:
-        return tomllib.loads(path.read_text(encoding="utf-8"))
+        return tomllib.loads(text_files.read(path))
     except OSError, ValueError:
         return {}
 

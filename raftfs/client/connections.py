@@ -9,10 +9,11 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
+lazy import tomllib
 
 from raftfs.client import environment
 from raftfs.errors import ConfigError
-lazy from raftfs.common.disk import toml_files
+lazy from raftfs.common.disk import text_files
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_-]+")  # a single letter is a drive on Windows
 _URL_SCHEMES: Final = ("raftfs", "http", "https", "s3")
@@ -98,7 +99,7 @@ def load() -> SavedConnections:
     if not os.path.lexists(path):  # also for a service whose HOME is another user's
         return SavedConnections()
     try:
-        return _parse_file(toml_files.read(path))
+        return _parse_file(tomllib.loads(text_files.read(path)))
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfigError(f"cannot read the connections in {path}: {reason}") from None

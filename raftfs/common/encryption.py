@@ -11,7 +11,7 @@ from typing import Final
 import pyrage
 from pyrage import x25519
 
-from raftfs.common.disk import fsync
+from raftfs.common.disk import fsync, text_files
 from raftfs.common.disk.private_files import open_private
 from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import AlreadyExists, InvalidRequest
@@ -50,7 +50,10 @@ class Identities:
         """Raises InvalidRequest, OSError."""
         self.path = path
         with path.open("rb") as file:
-            text = Secret(file.read(_IDENTITY_FILE_BYTES_MAX).decode(errors="replace"))
+            try:
+                text = Secret(text_files.decode(file.read(_IDENTITY_FILE_BYTES_MAX)))
+            except text_files.NotTextError as error:
+                raise InvalidRequest(f"{path} is not an age identity file: {error}") from None
         lines = [Secret(line.strip()) for line in map(Secret, text.splitlines())]
         try:
             self._keys = [x25519.Identity.from_str(line) for line in lines if line and not line.startswith("#")]

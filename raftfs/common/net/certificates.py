@@ -22,7 +22,6 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPub
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftfs.common.disk.private_files import create_durably
-from raftfs.common.net.pem_files import diagnose_pem_files, is_signing_only_ca
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_SKEW_S
 
@@ -115,12 +114,22 @@ def read(path: Path) -> list[Certificate]:
 def read_own_chain(path: Path) -> list[Certificate]:
     """Like ``read``, for a server's own chain. Also raises ConfigError if the first entry is a signing-only CA."""
     loaded = _load_pem_certificates(path)
-    if is_signing_only_ca(loaded[0]):
+    if _is_signing_only_ca(loaded[0]):
         raise ConfigError(
             f"{path} contains a CA certificate, which is only for signing other certificates: use one that this CA "
             "has issued"
         )
     return [_summarize_certificate(certificate) for certificate in loaded]
+
+
+def _is_signing_only_ca(certificate: x509.Certificate) -> bool:
+    """Return True for a CA certificate that may only sign others, which TLS clients reject as a server certificate."""
+    try:
+        is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+        usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
+    except x509.ExtensionNotFound, ValueError:
+        return False
+    return is_ca and not (usage.digital_signature or usage.key_encipherment or usage.key_agreement)
 
 
 def read_issuers(cert: Path, ca: Path) -> list[Certificate]:
@@ -150,9 +159,7 @@ def _load_pem_certificates(path: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())
     except ValueError as error:
-        raise ConfigError(
-            diagnose_pem_files(None, ca=path) or f"a certificate in {path} cannot be read: {error}"
-        ) from None
+        raise ConfigError(f"{path} must contain PEM certificates, saved as UTF-8: {error}") from None
 
 
 def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:

@@ -353,29 +353,24 @@ class Credentials:
 
 
 def explain_certificate_error(error: OSError, cert: Path | None, key: Path | None, ca: Path | None) -> str:
-    """Return a user-facing reason why certificate files are unusable; OpenSSL's ``error`` does not name the file."""
-    try:
-        if (problem := _diagnose_files(cert, key, ca)) is not None:
-            return problem
-    except FileNotFoundError as missing:
-        return f"{missing.filename} does not exist"
-    except PermissionError as denied:
-        return f"this user has no permission to read {denied.filename}"
-    except OSError as unread:
-        return f"{unread.filename} cannot be read: {unread.strerror}"
-    files = ", ".join(str(path) for path in (cert, key, ca) if path is not None)
-    return f"certificate files cannot be used: {error}; check {files}"
-
-
-def _diagnose_files(cert: Path | None, key: Path | None, ca: Path | None) -> str | None:
-    """Raises OSError if a file cannot be read."""
-    try:
-        from raftfs.common.net.pem_files import diagnose_pem_files  # slow to import, and only needed after an error
-    except ModuleNotFoundError:  # raftfs-client has no library that parses certificates
-        for path in filter(None, (cert, key, ca)):
-            path.read_bytes()
-        return None
-    return diagnose_pem_files(cert, key, ca)
+    """Return OpenSSL's ``error`` with the setting and the file that it concerns, which OpenSSL does not name."""
+    for setting, path in (("ca", ca), ("cert", cert), ("key", key)):
+        if path is None:
+            continue
+        try:
+            path.open("rb").close()
+            if setting != "key":
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+        except ssl.SSLError as rejected:
+            return f"{setting} {path} must contain PEM certificates, saved as UTF-8: {rejected}"
+        except FileNotFoundError:
+            return f"{setting} {path} does not exist"
+        except OSError as unread:
+            return f"{setting} {path} cannot be read: {unread.strerror}"
+    if cert is None:
+        return f"the CA certificates cannot be loaded: {error}"
+    where = f"cert {cert}" if key is None else f"key {key}"
+    return f"{where} must contain the unencrypted PEM key of the first certificate in {cert}, saved as UTF-8: {error}"
 
 
 class CertificateFiles[OwnFile: Path | None](Protocol):

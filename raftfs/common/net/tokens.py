@@ -152,11 +152,11 @@ def read_jwt(given: str) -> str:
 
 
 def read_secret_file(path: Path) -> str:
-    """Return the text of a file that holds a password, without the line ending. Raises ConfigError."""
+    """Return the text of a file that holds a password, without the whitespace around it. Raises ConfigError."""
     try:
-        return redact(text_files.read(path).rstrip("\n"))
+        return redact(text_files.read(path).strip())
     except (OSError, text_files.NotTextError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not a UTF-8 text file"
+        reason = error.strerror if isinstance(error, OSError) else error
         raise ConfigError(f"the secret cannot be read from {path}: {reason}") from None
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from raftfs.common.disk import text_files
-from raftfs.common.net.tokens import digest_of, make_token, read_or_create_token, read_token
+from raftfs.common.net.tokens import digest_of, make_token, read_or_create_token, read_secret_file, read_token
 from raftfs.config import FrontendConfig
 from raftfs.errors import ConfigError
 
-ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"]
+ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-32"]
 CONFIG = 'listen = "127.0.0.1:1"\nnodes = ["http://127.0.0.1:1"] # größer\n'
 
 
@@ -19,8 +19,8 @@ CONFIG = 'listen = "127.0.0.1:1"\nnodes = ["http://127.0.0.1:1"] # größer\n'
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_every_reader_accepts_every_encoding_and_line_ending(tmp_path: Path, encoding: str, end: str) -> None:
     token, file = make_token(), tmp_path / "file"
-    file.write_bytes(f"{token} {end}{end}".encode(encoding))
-    assert read_token(f"@{file}") == read_or_create_token(file) == token
+    file.write_bytes(f" {token} {end}{end}".encode(encoding))
+    assert read_token(f"@{file}") == read_or_create_token(file) == read_secret_file(file) == token
     file.write_bytes(CONFIG.replace("\n", end).encode(encoding))
     assert FrontendConfig.load(file).nodes == ["http://127.0.0.1:1"]
 
@@ -28,9 +28,10 @@ def test_every_reader_accepts_every_encoding_and_line_ending(tmp_path: Path, enc
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (CONFIG.encode("cp1252"), "byte 0xf6 in line 2 is not valid UTF-8.*code page"),
-        (CONFIG.encode("utf-16")[:-1], "starts with a UTF-16 byte order mark"),
-        (CONFIG.encode() + b"\0", "line 3 contains a NUL byte"),
+        (CONFIG.encode("cp1252"), "line 2 .* save the file as UTF-8"),
+        (CONFIG.encode("utf-16")[:-1], "line 2 .* save the file as UTF-8"),
+        ("a = 1".encode("utf-16-le"), "line 1 .* save the file as UTF-8"),
+        (CONFIG.encode() + b"\0", "line 3 .* save the file as UTF-8"),
     ],
 )
 def test_invalid_text_is_rejected_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:
@@ -38,7 +39,7 @@ def test_invalid_text_is_rejected_with_its_cause(tmp_path: Path, data: bytes, ca
     file.write_bytes(data)
     with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
         FrontendConfig.load(file)
-    for read in (read_or_create_token, lambda path: read_token(f"@{path}")):
+    for read in (read_or_create_token, read_secret_file, lambda path: read_token(f"@{path}")):
         with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
             read(file)
 

@@ -224,7 +224,7 @@ def test_unusable_certificate_is_named(programs: Path, tmp_path: Path) -> None:
     command = (programs / "raftfs", "--endpoint", "https://127.0.0.1:1", "--ca", ca, "stat", "/")
     assert f"{ca} does not exist" in fail(*command)
     ca.write_text("no certificate")
-    assert f"check {ca}" in fail(*command)
+    assert f"ca {ca} must contain PEM certificates" in fail(*command)
 
 
 def test_import_contract_protects_the_packages_that_are_left_out() -> None:

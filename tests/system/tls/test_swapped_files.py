@@ -1,4 +1,4 @@
-"""For mixed-up certificate files, the error names the wrong file and says what it contains."""
+"""For mixed-up certificate files, the error names the setting and the file, with OpenSSL's message."""
 
 import shutil
 import subprocess
@@ -24,57 +24,39 @@ def swap(one: Path, other: Path) -> None:
     other.write_bytes(before)
 
 
-def to_pkcs12(folder: Path) -> None:
-    made = folder / "all.p12"
-    openssl("pkcs12", "-export", "-in", folder / "s.crt", "-inkey", folder / "s.key", "-passout", "pass:", "-out", made)
-    made.replace(folder / "s.crt")
+def save_as_utf16(file: Path) -> None:
+    file.write_text(file.read_text(), encoding="utf-16")
 
+
+WRONG_CERT = r"cert \S*s\.crt must contain PEM certificates, saved as UTF-8: \[X509"
+WRONG_KEY = r"key \S*s\.key must contain the unencrypted PEM key of the first certificate in \S*s\.crt"
 
 MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
-    "swapped": (lambda at: swap(at / "s.crt", at / "s.key"), r"certificate and key are swapped: .*s\.crt .* a pri"),
-    "key of another": (lambda at: shutil.copyfile(at / "x.key", at / "s.key"), r"key in .*s\.key does not match"),
-    "CA for certificate": (lambda at: shutil.copyfile(at / "ca.crt", at / "s.crt"), "not match .* of the CA"),
-    "CA and certificate": (lambda at: swap(at / "s.crt", at / "ca.crt"), r"certificate and CA are swapped"),
+    "swapped": (lambda at: swap(at / "s.crt", at / "s.key"), WRONG_CERT),
+    "key of another": (lambda at: shutil.copyfile(at / "x.key", at / "s.key"), f"{WRONG_KEY}.*KEY_VALUES_MISMATCH"),
     "all of the CA": (
         lambda at: [shutil.copyfile(at / f"ca.{end}", at / f"s.{end}") for end in ("crt", "key")],
         r"s\.crt contains a CA certificate",
     ),
-    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca\.crt .* but contains a private key"),
-    "certificate for key": (lambda at: shutil.copyfile(at / "s.crt", at / "s.key"), r"s\.key .* but contains a cert"),
-    "chain in reverse": (
-        lambda at: (at / "s.crt").write_bytes((at / "ca.crt").read_bytes() + (at / "s.crt").read_bytes()),
-        r"must be the first one in .*s\.crt",
-    ),
+    "key for CA": (lambda at: shutil.copyfile(at / "s.key", at / "ca.crt"), r"ca \S*ca\.crt must contain PEM"),
     "password": (
         lambda at: openssl("pkey", "-in", at / "x.key", "-aes256", "-passout", "pass:secret", "-out", at / "s.key"),
-        r"s\.key is protected by a password",
+        WRONG_KEY,
     ),
     "certificate in DER": (
         lambda at: openssl("x509", "-in", at / "x.crt", "-outform", "der", "-out", at / "s.crt"),
-        r"s\.crt .* but contains a certificate in DER",
+        WRONG_CERT,
     ),
-    "key in DER": (
-        lambda at: openssl("pkey", "-in", at / "x.key", "-outform", "der", "-out", at / "s.key"),
-        r"s\.key .* but contains a private key in DER",
-    ),
-    "PKCS 12": (to_pkcs12, r"s\.crt .* but contains PKCS #12"),
-    "request": (
-        lambda at: openssl("req", "-new", "-key", at / "s.key", "-subj", "/CN=s", "-out", at / "s.crt"),
-        r"s\.crt should contain a certificate, but contains a certificate signing request",
-    ),
-    "UTF-16": (
-        lambda at: (at / "s.crt").write_text((at / "s.crt").read_text(), encoding="utf-16"),
-        r"s\.crt .* but contains text .*UTF-16",
-    ),
-    "empty": (lambda at: (at / "s.key").write_bytes(b""), r"s\.key .* but contains nothing"),
-    "missing": (lambda at: (at / "s.key").unlink(), r"s\.key does not exist"),
+    "UTF-16": (lambda at: save_as_utf16(at / "s.crt"), WRONG_CERT),
+    "empty": (lambda at: (at / "s.key").write_bytes(b""), WRONG_KEY),
+    "missing": (lambda at: (at / "s.key").unlink(), r"key \S*s\.key does not exist"),
 }
 
 
 async def test_client_reports_a_missing_private_key(tmp_path: Path) -> None:
     files = valid_certificate(tmp_path, "s")
     async with AsyncClient("https://127.0.0.1:1", ca=files.ca, cert=files.cert) as client:
-        with pytest.raises(ConfigError, match=r"s\.crt should contain a private key, but contains a certificate"):
+        with pytest.raises(ConfigError, match=r"cert \S*s\.crt must contain the unencrypted PEM key"):
             await client.stat("/")
 
 

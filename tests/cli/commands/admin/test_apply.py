@@ -342,19 +342,8 @@ def test_choices_are_accepted_in_any_case(tmp_path: Path) -> None:
     assert (spec.cors[0].methods, spec.quota_bytes, spec.tags) == (["GET"], None, {"public": "READ"})
 
 
-@pytest.mark.parametrize(
-    ("line", "cause"),
-    [
-        ('path =\u00a0"/a"', r"no-break space \(U\+00A0\); replace it with an ordinary space"),
-        ('\u00a0path = "/a"', "no-break space"),
-        ('path\u202f= "/a"', "narrow no-break space"),
-        ('path = "/a"\u200b', "zero width space .* delete"),
-        ("path = \u201c/a\u201d", "quotation mark .* straight quote"),
-        ('path = "/a\u00a0b" c', r"column \d+\)$"),
-    ],
-)
-def test_look_alike_character_is_named(tmp_path: Path, line: str, cause: str) -> None:
+def test_syntax_error_names_the_file_and_the_line(tmp_path: Path) -> None:
     file = tmp_path / "apply.toml"
-    file.write_text(f"[[directories]]\n{line}\n", encoding="utf-8")
-    with pytest.raises(ConfigError, match=f"line 2.*{cause}"):
+    file.write_text("[[directories]]\npath = \u201c/a\u201d\n", encoding="utf-8")
+    with pytest.raises(ConfigError, match=r"apply\.toml is not valid TOML: Invalid value \(at line 2, column 8\)$"):
         load_apply_file(file)

@@ -159,7 +159,7 @@ def test_sync_argument_is_parsed_into_a_location(word: str, place: SyncSide) -> 
     assert parse_sync_side(word) == place
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_exclude_from_reads_pattern_files_in_several_encodings(
     raftfs: Raftfs, photos: Path, home: Path, encoding: str
 ) -> None:

@@ -119,7 +119,7 @@ url = "http://127.0.0.1:7401"
 @pytest.mark.parametrize(
     ("change", "word"),
     [
-        (lambda text: f"# größe\n{text}".encode("cp1252"), "line 1 is not valid UTF-8"),
+        (lambda text: f"# größe\n{text}".encode("cp1252"), "line 1 is not UTF-8 text"),
         (lambda text: MEMBERS.encode() + b"auto_switch = false\n", "auto_switch comes after [[members]]"),
         (lambda text: text.replace("127.0.0.1:7402", "::1:7402").encode(), "needs brackets"),
         (lambda text: text.replace("127.0.0.1:7411", "::1").encode(), "[::1]:PORT"),
