@@ -463,7 +463,7 @@ def read_s3_secret(file: Path | None, variable: str | None) -> str | None:
         return redact(os.environ[variable])
     if file == Path("-"):
         text_files.set_detected_encoding(sys.stdin)
-        return redact(sys.stdin.readline().rstrip("\r\n"))
+        return redact(sys.stdin.readline().strip())
     return redact(None if file is None else read_secret_file(file))
 
 
