@@ -76,6 +76,7 @@ async def export_versions(
     newest: int | None = None,
     page_entries: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
     all_files: bool = False,
+    positions: bool = False,
     chunks: bool = False,
     data_since: int | None = None,
 ) -> AsyncGenerator[KeyHistory]:
@@ -90,6 +91,7 @@ async def export_versions(
     - ``newest``: a history with more entries than this may be truncated.
     - ``all_files``: also yield the paths that have only a current file without a lock, which an export of the tree
       describes completely.
+    - ``positions``: as for ``read_histories``. A history may then have no versions.
     - ``chunks``: fill in ``VersionRecord.chunks``.
     - ``data_since``: with ``chunks``, include the data of small versions whose revision is above this one.
 
@@ -102,9 +104,12 @@ async def export_versions(
         query["after"] = normalize(after)
     if all_files:
         query["all_files"] = "true"
+    if positions:
+        query["positions"] = "true"
     async with aclosing(_iter_histories(client, query)) as histories:
         async for history in histories:
-            if history.is_truncated or (history.versions and (all_files or not is_plain_file(history))):
+            has_versions = bool(history.versions) and (all_files or not is_plain_file(history))
+            if has_versions or history.is_truncated or (positions and history.hidden):
                 yield history
 
 

@@ -21,9 +21,6 @@ EXTRAS: Final = (
     "tokens",
 )
 ALL: Final = "all"
-DEFAULT: Final = "default"
-"""Requests what the command does without options: a new standby becomes complete, a complete one keeps its choice, and
-any other gets no extras."""
 COMPLETE: Final = "complete"
 """Stored with the extras of a *complete* standby, which gets everything that is not excluded. Its operator has not
 asked for any one kind, so it keeps its own bindings, and delays settings that weaken its history."""
@@ -46,23 +43,23 @@ class ExtrasRequest:
     """The arguments ``extras`` and ``without`` of ``follow``. Raises InvalidRequest."""
 
     def __init__(self, extras: Collection[str] | None = None, without: Collection[str] = ()) -> None:
-        if unknown := sorted({*(extras or ())} - {*EXTRAS, ALL, DEFAULT} | {*without} - {*EXTRAS}):
+        if unknown := sorted({*(extras or ())} - {*EXTRAS, ALL} | {*without} - {*EXTRAS}):
             raise InvalidRequest(f"{', '.join(unknown)} cannot be replicated; choose from: {', '.join(EXTRAS)}")
-        if without and extras is not None and {*extras} not in ({ALL}, {DEFAULT}):
+        if without and extras is not None and {*extras} != {ALL}:
             raise InvalidRequest("name either what to replicate or what to leave out, not both")
         self._extras = extras
         self._without = without
 
     def for_new_standby(self) -> list[str]:
-        return self.resolve(_complete_extras() if self._extras is not None else [])
+        return self.resolve(_complete_extras())
 
     def resolve(self, stored: list[str]) -> list[str]:
         """Return the extras for a standby that has had the ``stored`` ones."""
         if self._without or ALL in (self._extras or ()):
             return _complete_extras(self._without)
-        if self._extras is None or ({*self._extras} == {DEFAULT} and COMPLETE in stored):
+        if self._extras is None:
             return stored
-        return sorted({*self._extras} - {DEFAULT})
+        return sorted({*self._extras})
 
 
 def _complete_extras(without: Collection[str] = ()) -> list[str]:

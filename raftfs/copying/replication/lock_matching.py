@@ -18,6 +18,7 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication.batch import is_replicated, outermost_paths, overlap
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import SourceReader
+from raftfs.copying.replication.history.ordinary_versions import list_file_versions
 from raftfs.copying.replication.target import Standby
 from raftfs.errors import (
     InvalidRequest,
@@ -136,15 +137,9 @@ class ObjectLockMatcher:
         client, path = self._target.client, versions[0].path
         history: dict[tuple[int, int], dict[int, Entry]] = {}  # (time, size) → revision of the contents → version
         try:
-            with suppress(NotFound, NotADirectory, Pruned):
-                before = None
-                while True:
-                    page = await client.history.list(path, before=before)
-                    for one in page.versions:
-                        if one.type == "file":
-                            history.setdefault((one.modified_ms, one.size), {}).setdefault(one.contents_revision, one)
-                    if (before := page.next) is None:
-                        break
+            with suppress(Pruned):
+                for one in await list_file_versions(client, path):
+                    history.setdefault((one.modified_ms, one.size), {}).setdefault(one.contents_revision, one)
             for version in versions:
                 copies = list(history.get((version.modified_ms, version.size), {}).values())
                 with suppress(NotFound, NotADirectory, Pruned):

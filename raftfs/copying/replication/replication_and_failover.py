@@ -73,7 +73,7 @@ async def follow(
 
     - ``rates``: bandwidth limits for file contents. ``jobs``: the number of concurrent transfers.
     - ``extras``: which of "bindings", "personal-keys", "policies", "quotas", "scheduled-snapshots", "settings",
-      "shares" and "tokens" to replicate as well, or "all". None keeps the previous choice; a new standby has none.
+      "shares" and "tokens" to replicate as well, or "all". None keeps the previous choice; a new standby gets all.
       ``without``: replicate all of them except these.
     - ``compare``: start by comparing the trees, accepting that the source has lost changes.
     - ``once``: return when the target has caught up with the source's current revision.

@@ -50,7 +50,7 @@ async def test_standby_has_its_own_schedule_and_locks(sites):
     await source.write("/f", b"x")
     await source.admin.cluster.set_settings({"snapshot_every_s": 86400})
     await source.snapshots.create("copy")
-    await catch_up(sites)
+    await catch_up(sites, extras=[])
     (copy,) = await target.snapshots.list()
     await target.snapshots.create("copy", revision=copy.revision, expires_s=600, locked=True)
     await source.snapshots.delete("copy")
@@ -67,7 +67,7 @@ async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_th
     await source.admin.cluster.set_settings({"history_versions": 7})
     await source.admin.cluster.set_cors(["*"])
     await source.shares.create("/d", public=True, listing=False)
-    await catch_up(sites)
+    await catch_up(sites, extras=[])
     assert (await target.admin.quotas.list(), (await target.admin.cluster.settings()).history_versions) == ([], 20)
     with pytest.raises(errors.InvalidRequest, match="leases cannot be replicated"):
         await catch_up(sites, extras=["leases"])

@@ -26,12 +26,11 @@ async def configure(site: AsyncClient) -> str:
     ("stored", "extras", "without", "expected"),
     [
         (["tokens"], None, [], {"tokens"}),
-        (["tokens"], ["default"], [], set()),
-        (["complete", "tokens"], ["default"], [], {"complete", "tokens"}),
+        (["complete", "tokens"], None, [], {"complete", "tokens"}),
         (["complete", "tokens"], ["quotas"], [], {"quotas"}),
         (["complete", "tokens"], [], [], set()),
         ([], ["all"], [], {"complete", *EXTRAS}),
-        ([], ["default"], ["tokens"], {"complete", *EXTRAS} - {"tokens"}),
+        ([], None, ["tokens"], {"complete", *EXTRAS} - {"tokens"}),
     ],
 )
 def test_a_request_changes_the_stored_choice(stored, extras, without, expected):
@@ -47,7 +46,7 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
     tokens = await read_configuration(source, Omissions(), ["tokens"])
     await write_configuration(target, tokens, Omissions(), replace=False, pause_rules=False)
     await target.admin.tokens.revoke("alice")
-    await catch_up(sites, extras=["default"])
+    await catch_up(sites)
     assert await left_out(target) == {}
     assert await target.shares.list() == await source.shares.list()
     assert await target.admin.quotas.list() == await source.admin.quotas.list()
@@ -79,7 +78,7 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
 async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
     source, target = await clusters.new("a", "/team/plan", auth=True), await clusters.new("b", auth=True)
     await configure(source)
-    await catch_up((source, target))
+    await catch_up((source, target), extras=[])
     secrets = {"credential": 1, "share link": 1}
     others = {"quota": 1, "cluster setting": 2, "public share": 1, "scheduled snapshot": 1}
     assert await left_out(target) == secrets | others

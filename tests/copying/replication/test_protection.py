@@ -257,7 +257,7 @@ async def test_policies_are_replicated_on_request_for_whole_buckets(clusters):
             resource = f"arn:aws:s3:::{name}/*"
             statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resource}
             await theirs.buckets.set_policy(name, json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
-        await catch_up((source, target), roots)
+        await catch_up((source, target), roots, extras=[])
         assert await target.shares.list() == []
         await catch_up((source, target), roots, extras=["policies"])
         assert await own.buckets.show_policy("whole") == await theirs.buckets.show_policy("whole")

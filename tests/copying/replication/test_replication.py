@@ -72,7 +72,7 @@ async def test_renames_and_copies_are_replicated_as_such_and_removals_can_be_und
 async def test_versions_keep_their_timestamps_and_small_changes_are_batched(sites):
     source, target = sites
     await target.admin.cluster.set_settings({"history_versions": 3})
-    await catch_up(sites)
+    await catch_up(sites, without=["settings"])
     for number in range(30):
         await source.write(f"/other{number}", b"x")
         await source.write("/f", b"%d" % number)

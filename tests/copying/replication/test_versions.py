@@ -90,7 +90,7 @@ async def test_history_policies_follow_the_source(sites):
 async def test_public_flags_are_replicated_only_with_the_policies(sites, caplog: pytest.LogCaptureFixture):
     source, target = sites
     await source.write("/site/logo", b"1", parents=True, public=True)
-    await catch_up(sites)
+    await catch_up(sites, extras=[])
     assert not (await target.stat("/site/logo")).public
     assert "/site/logo are private on the target" in caplog.text
     await follow(source, target, once=True, extras=["policies"], compare=True)

@@ -63,7 +63,7 @@ async def _run_action(
     if target.url is None:
         return await _forget_target_and_print_lags(client, options.retired_target)
     paths = options.paths or ["/"]
-    how = _replicator_arguments(action, options)
+    how = _replicator_arguments(options)
     if target.url.lower().startswith("s3://"):
         require_bucket_support(action, target, options, has_source=has_source)
         return await run_bucket_replication_action(
@@ -74,14 +74,13 @@ async def _run_action(
         return await SourceAndStandby(client, standby, has_source).run(action, paths, how, options)
 
 
-def _replicator_arguments(action: Action, options: Options) -> dict[str, Any]:
+def _replicator_arguments(options: Options) -> dict[str, Any]:
     """Return the keyword arguments for ``raftfs.copying.replication.follow``."""
-    default_extras = None if action == "failback" else ["default"]
     return {
         "jobs": options.jobs,
         "compare": options.compare,
         "once": options.once,
-        "extras": _split_kinds(options.extras) or default_extras,
+        "extras": _split_kinds(options.extras) or None,
         "without": _split_kinds(options.without),
         "change_paths": options.change_paths,
         "reseed": options.reseed,

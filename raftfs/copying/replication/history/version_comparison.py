@@ -133,9 +133,7 @@ class VersionComparison:
             deleted = [one for one in surplus if not self._is_own(one) and not _is_locked(one.record)]
             if not deleted:
                 return
-            # It has not lost them in a rollback.
-            await self._reader.source.history.bookmark(self._target.marker.bookmark)
-            await withhold(self._target, deleted)
+            await withhold(self._reader.source, self._target, [(one.record.path, one.revision) for one in deleted])
             paths = sorted({one.record.path for one in deleted})
             copies |= await read_histories(self._target.client, paths)
 

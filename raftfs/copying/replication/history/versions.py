@@ -33,12 +33,13 @@ from raftfs.copying.replication.batch import (
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import SourceReader
 from raftfs.copying.replication.files.directory_times import copy_all_directory_times, copy_directory_times
+from raftfs.copying.replication.history.ordinary_versions import OrdinaryVersions
 from raftfs.copying.replication.history.version_comparison import VersionComparison
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.copying.replication.target import Standby
 from raftfs.errors import NotFound, Pruned, Unavailable
 from raftfs.models import Change
-from raftfs.models.replication import VersionChanges
+from raftfs.models.replication import OLDEST_CHANGE, VersionChanges
 
 log = logging.getLogger(__name__)
 
@@ -90,16 +91,17 @@ class VersionReplicator:
     async def start(self) -> None:
         """Call this after a comparison of the trees. If there is no cursor yet, schedule all versions."""
         if self.needs_start:
-            await self._restart(self._target.marker.bookmark.revision)
+            # The deletions during the initial copy or before a failback concern versions that the standby has.
+            await self._restart(self._target.marker.bookmark.revision, OLDEST_CHANGE)
 
-    async def _restart(self, reached: StoreRevision) -> None:
+    async def _restart(self, reached: StoreRevision, position: str) -> None:
         source, target = self._reader.source, self._target
         async with AsyncExitStack() as stack:
             with suppress(Pruned):  # one pruned file prevents this, but leaves the directories readable
                 await stack.enter_async_context(pinned_revision(source, reached))
             with suppress(Pruned):
                 await copy_all_directory_times(RemoteTree(source, reached, pruned=[]), target)
-        cursor = VersionCursor(reached, (await read_changes(source)).cursor)
+        cursor = VersionCursor(reached, position)
         progress = target.with_uncompared(target.marker.paths)
         if progress.own_turn != target.marker.turn and target.marker.turn > 1:  # an earlier release has swapped roles
             progress.own_until = target.status.newest
@@ -123,12 +125,20 @@ class VersionReplicator:
             return
         versioned = outermost_paths(versioned)
         changed = _Changed()
+        ordinary = OrdinaryVersions(self._reader, target, versioned)
+        feed = None
         try:
             feed = await read_changes(self._reader.source, after=cursor.position, until=str(reached))
             revision = await self._read_events(cursor.revision, reached, versioned, changed)
         except Pruned:
             log.info("comparing all versions, because the source no longer retains the list of their changes")
-            await self._restart(reached)
+            position = cursor.position
+            if feed is None:
+                position = OLDEST_CHANGE
+                if cursor.position == OLDEST_CHANGE:  # the source, which may be upgraded after its standby, rejects it
+                    position = (await read_changes(self._reader.source)).cursor
+                await ordinary.withhold_all_deleted()
+            await self._restart(reached, position)
             self.has_backlog = True
             return
         for bucket in sorted(changed.buckets):
@@ -142,6 +152,7 @@ class VersionReplicator:
         comparison = VersionComparison(self._reader, target, reached)
         for start in range(0, len(files), _GROUP_PATHS_MAX):
             await comparison.compare(files[start : start + _GROUP_PATHS_MAX], event_counts)
+        await ordinary.withhold_deleted(feed.paths)
         directories = [path for path in changed.directories if is_replicated(path, target.marker.paths)]
         await copy_directory_times(self._reader, target, directories, reached)
         uncompared = target.with_uncompared([*changed.trees, *self._find_due_retries()]).uncompared

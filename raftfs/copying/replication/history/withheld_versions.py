@@ -7,19 +7,21 @@ from raftfs.client import AsyncClient
 from raftfs.client.http.request import json_request
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
-from raftfs.copying.portable.versions import StoredVersion
 from raftfs.copying.replication.target import Standby
 from raftfs.models.replication import Processed, ReleaseRequest, WithholdRequest
 
 _VERSIONS_MAX: Final = 100  # per request, so that even the longest paths fit
 
 
-async def withhold(target: Standby, versions: Sequence[StoredVersion]) -> None:
-    """Hide versions and delete markers of the standby. It ignores those that are current or locked."""
+async def withhold(source: AsyncClient, target: Standby, versions: Sequence[tuple[str, int]]) -> None:
+    """Hide the standby's versions and delete markers with these paths and revisions, which the source lacks. It ignores
+    those that are current or locked."""
+    if versions:
+        await source.history.bookmark(target.marker.bookmark)  # it has not lost them in a rollback
     for start in range(0, len(versions), _VERSIONS_MAX):
         revisions = dict[str, list[int]]()
-        for one in versions[start : start + _VERSIONS_MAX]:
-            revisions.setdefault(one.record.path, []).append(one.revision)
+        for path, revision in versions[start : start + _VERSIONS_MAX]:
+            revisions.setdefault(path, []).append(revision)
         while revisions:
             # The condition rejects the request if the standby was promoted, or another replicator has advanced it.
             body = WithholdRequest(if_match=target.status.version, revisions=revisions)

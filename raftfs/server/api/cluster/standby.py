@@ -42,7 +42,7 @@ from raftfs.server.state.standby_markers import (
 from raftfs.server.state.tables.version_changes import read_version_changes
 from raftfs.server.state.version_tables.withheld_versions import load_withheld_totals
 
-_AFTER: Final = Parameter("after", "The `cursor` of the previous response.")
+_AFTER: Final = Parameter("after", "The `cursor` of the previous response, or `oldest`.")
 _UNTIL: Final = Parameter("until", "Omit the changes that were made at later revisions.", int_schema())
 _WITHHELD_QUERY: Final = (
     Parameter("path", "List only the entries at or below this path.", PATH_SCHEMA | {"default": "/"}),

@@ -36,7 +36,7 @@ from raftfs.server.state.version_tables.copied_rows import record_copied_rows
 from raftfs.server.state.version_tables.locked_versions import has_locked_versions
 
 FORGET_ADVICE: Final = ". To delete an old version here, use `raftfs history delete --as-replicator` with admin:/"
-"""Appended to the rejection of ``Forget`` on a standby, whose ordinary history does not follow the source's."""
+"""Appended to the rejection of ``Forget`` on a standby."""
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 

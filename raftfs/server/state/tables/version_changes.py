@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
+from raftfs.models.replication import OLDEST_CHANGE
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Changes
 from raftfs.server.state.storage.schema import StateMeta
@@ -71,7 +72,10 @@ def read_version_changes(
     query = "SELECT number, time_ms, revision, path FROM version_change WHERE number > ? ORDER BY number LIMIT ?"
     changed = dict[str, None]()  # an ordered set
     cursor = after
-    rows = db.execute(query, (_find_cursor(db, after), limit + 1)).fetchall()
+    start = 0 if after == OLDEST_CHANGE else _find_cursor(db, after)
+    rows = db.execute(query, (start, limit + 1)).fetchall()
+    if not start and not rows:
+        cursor = _START
     for count, (number, time_ms, revision, path) in enumerate(rows):
         if revision > until:
             break
