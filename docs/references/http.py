@@ -67,6 +67,7 @@ INTERNAL_SECTIONS = {
     ),
     "Gateways": ("token/s3", "local-reads"),
     "Mounts": ("delegations",),
+    "Dashboard": ("markdown",),
 }
 _SECTION_BY_ROUTE = dict.fromkeys(ROUTES_WITH_EXAMPLES, "") | {
     route: title

@@ -38,6 +38,7 @@ SECTIONS = {
         "WRITTEN_FILE_IDLE_S": "Longest pause of an open file or stream; time that its parts outlive a killed program",
         "WRITE_BUFFERS_BYTES_MAX": "Memory for all open files and streams that one client writes",
         "ARCHIVE_ENTRIES_MAX": "Files in a ZIP download",
+        "MARKDOWN_BYTES_MAX": "Part of a Markdown file that the dashboard shows",
         "THUMBNAIL_PICTURE_BYTES_MAX": "Size of an image that gets a thumbnail",
     },
     "Per node": {

@@ -78,6 +78,7 @@ ROUTES: Final = {
         slow="GET",
     ),
     "thumbnails": Route("/v1/thumbnails/{path}", _READ_PATHS),
+    "markdown": Route("/v1/markdown/{path}", _READ_PATHS),
     "archive": Route("/v1/archive/{path}", _READ_PATHS, "/v1/archive(/.*|)"),
     "export": Route("/v1/export", _READ_PATHS),
     "export/changes": Route("/v1/export/changes", _READ_PATHS),

@@ -245,34 +245,17 @@ def test_markdown_is_rendered_without_running_scripts(browser: Browser, cluster:
 
 
 @pytest.mark.deep
-def test_pathological_text_does_not_hang_the_parsers(browser: Browser, cluster: LocalCluster) -> None:
+def test_pathological_text_does_not_hang_the_csv_parser(browser: Browser, cluster: LocalCluster) -> None:
     """Each input has half a megabyte. A parser with quadratic running time would need minutes."""
     log_in(browser, cluster)
-    inputs = {
-        "markdown": [
-            "'[' ",
-            "'*a '",
-            "'>'",
-            "'<!--\\n'",
-            "'y\\n'",
-            "'a  \\n'",
-            "'[a](b '",
-            "'`a``'",
-            "' '",
-            "'- '",
-            "'1. x\\n\\n'",
-        ],
-        "csv": ["'\"'", "','", "'\\n'", "'\"a\"'"],
-    }
-    for module, texts in inputs.items():
-        for text in texts:
-            seconds = browser.run(
-                f"return import('./ui/viewer/{module}.js').then(module => {{"
-                f"const text = {text}.repeat(500000 / {text}.length), begun = performance.now();"
-                "(module.renderMarkdown ?? module.renderCsv)(text, '/a/b.md');"
-                "return (performance.now() - begun) / 1000; })"
-            )
-            assert seconds < 20, (text, seconds)
+    for text in ("'\"'", "','", "'\\n'", "'\"a\"'"):
+        seconds = browser.run(
+            "return import('./ui/viewer/csv.js').then(module => {"
+            f"const text = {text}.repeat(500000 / {text}.length), begun = performance.now();"
+            "module.renderCsv(text, '/a/b.csv');"
+            "return (performance.now() - begun) / 1000; })"
+        )
+        assert seconds < 20, (text, seconds)
 
 
 @pytest.mark.deep

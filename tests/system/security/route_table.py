@@ -140,6 +140,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/thumbnails/team/missing", READ, 404),
         Row("/v1/thumbnails/public/x", READ_ALL, 404),
     ],
+    ("markdown", "GET"): [Row("/v1/markdown/team/f", READ), Row("/v1/markdown/public/x", READ_ALL, 404)],
     ("archive", "GET"): [
         Row("/v1/archive/team?names=f//zqTeamName//moved", READ),
         Row("/v1/archive/?names=vault", READ_ALL),

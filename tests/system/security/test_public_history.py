@@ -55,6 +55,7 @@ async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncC
         "/v1/archive/site?",
         "/v1/archive/site?names=z-secret&",
         "/v1/thumbnails/site/a?",
+        "/v1/markdown/site/a?",
         "/v1/export?path=/site&",
         "/v1/export/written?path=/site&",
         "/v1/history/site?",

@@ -6,7 +6,7 @@ import {make} from "../common/dom.js";
 import {setDownloadCookie} from "../files/download.js";
 import {decode, describeEncoding} from "./encodings.js";
 import {formatBytes} from "../common/format.js";
-import {renderMarkdown} from "./markdown.js";
+import {MARKDOWN_BYTES_MAX, renderMarkdown} from "./markdown.js";
 import {renderCsv} from "./csv.js";
 
 const COOKIE_RENEWAL_MS = 30000; // a video is fetched in ranges, so its download cookie must stay valid
@@ -15,10 +15,9 @@ const MEDIA_EXTENSIONS = {
   audio: /\.(aac|flac|m4a|mp3|oga|ogg|opus|wav)$/i,
   video: /\.(m4v|mov|mp4|ogv|webm)$/i,
 };
-const TEXT_RENDERERS = [
-  [/\.(md|markdown)$/i, /^text\/markdown/i, (text, {path}) => renderMarkdown(text, path)],
-  [/\.(csv|tsv)$/i, /^(text\/(csv|tab-separated-values)|application\/csv)/i, (text, {name}) => renderCsv(text, name)],
-];
+
+const isMarkdown = (name, type) => /\.(md|markdown)$/i.test(name) || /^text\/markdown/i.test(type);
+const isTable = (name, type) => /\.(csv|tsv)$/i.test(name) || /^(text\/(csv|tab-separated-values)|application\/csv)/i.test(type);
 
 /** Classify a file by its content type, or else by its name, because many programs set no type. */
 function mediaKind(name, type) {
@@ -27,17 +26,22 @@ function mediaKind(name, type) {
     ?? Object.keys(MEDIA_EXTENSIONS).find(kind => type === "application/octet-stream" && MEDIA_EXTENSIONS[kind].test(name));
 }
 
-async function renderText(entry, target, type, maxBytes, encoding) {
-  const {name, size} = entry, isPartial = size > maxBytes;
+async function renderText(entry, target, type, textBytes, encoding) {
+  const {name, size} = entry;
+  const maxBytes = isMarkdown(name, type) ? Math.min(textBytes, MARKDOWN_BYTES_MAX) : textBytes;
+  const isPartial = size > maxBytes;
   if (!size) return {element: make("p", {class: "soft"}, "This file is empty.")};
   const response = await request("GET", target, {headers: {Range: `bytes=0-${maxBytes - 1}`}});
   const decoded = decode(new Uint8Array(await response.arrayBuffer()), type, {encoding, isPartial});
   if (!decoded) return null;
   const text = decoded.text.replace(/\r\n?/g, "\n");
-  const [, , show] = TEXT_RENDERERS.find(([extension, contentType]) => extension.test(name) || contentType.test(type)) ?? [];
+  let shown;
+  if (isMarkdown(name, type)) shown = await renderMarkdown(entry, maxBytes, decoded.encoding);
+  else if (isTable(name, type)) shown = renderCsv(text, name);
+  else shown = make("pre", {tabindex: 0, role: "region", "aria-label": `Contents of ${name}`}, text);
   return {decoded, element: make("div", {class: "text"},
     decoded.isLossy ? make("p", {class: "warn"}, `This file is not valid ${describeEncoding(decoded)}. Invalid bytes are shown as \ufffd.`) : null,
-    show ? show(text, entry) : make("pre", {tabindex: 0, role: "region", "aria-label": `Contents of ${name}`}, text),
+    shown,
     isPartial ? make("p", {class: "soft"}, `Showing the first ${formatBytes(maxBytes)} of ${formatBytes(size)}`) : null)};
 }
 
