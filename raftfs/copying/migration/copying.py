@@ -1,9 +1,10 @@
 """Decides what to write for each key, and passes it to the portable writer. A dry run only counts it."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
-from typing import Self
+from pathlib import PurePosixPath
 
 from raftfs import errors, limits
 from raftfs.common.buckets import NULL_ID
@@ -26,12 +27,12 @@ from raftfs.copying.migration.report import (
     ImportRun,
 )
 from raftfs.copying.migration.settings import SourceBucket
-from raftfs.copying.portable.version_writer import Content, VersionWriter, WriteFailure, WriteTotals
+from raftfs.copying.portable.version_writer import Content, ReadContent, VersionWriter, WriteFailure, WriteTotals
 from raftfs.copying.portable.versions import VersionRecord
 
 
 class KeyCopier:
-    """Copies the keys of one bucket. Use it in ``async with``, which waits for the writes."""
+    """Copies the keys of one bucket. Use it inside ``writing``, which waits for the writes."""
 
     def __init__(self, run: ImportRun, bucket: SourceBucket, reader: ObjectReader) -> None:
         self._run = run
@@ -49,14 +50,13 @@ class KeyCopier:
         )
         self._counted = WriteTotals()
         self._adding = asyncio.Lock()
+        self._foreign_files = set[PurePosixPath]()  # in a dry run: those that the source lacks, and that would stay
 
-    async def __aenter__(self) -> Self:
-        await self._writer.__aenter__()
-        return self
-
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+    @asynccontextmanager
+    async def writing(self) -> AsyncIterator[None]:
         try:
-            await self._writer.__aexit__(kind, error, trace)
+            async with self._writer:
+                yield
         finally:
             self._count_writes("", ())
 
@@ -64,6 +64,10 @@ class KeyCopier:
         if pair.key.endswith("/"):
             await self._process_directory(pair)
             return
+        if self._run.mode == "dry-run" and not pair.listed:
+            current = [one.record for one in pair.present.versions if one.record.is_current]
+            if current and not (self._run.deletes and self._run.may_change(current[0].author)):
+                self._foreign_files.add(PurePosixPath(pair.present.path))
         match = match_key(pair, self._reader, is_versioned=self._bucket.is_versioned)
         updated = await self._refresh_records(pair, match)
         is_complete = None not in match.copies
@@ -75,14 +79,14 @@ class KeyCopier:
             return
         if match.surplus and not await self._may_write_despite_surplus(pair, match):
             return
-        if self._run.mode == "dry-run":
-            await self._rehearse(pair, match, updated)
-            return
         listed = {version.id: version for version in pair.listed}
 
         async def read(record: VersionRecord) -> Content:
             return await self._reader.read(listed[record.version_id], record)
 
+        if self._run.mode == "dry-run":
+            await self._rehearse(pair, match, updated, read)
+            return
         async with self._adding:
             await self._writer.add(pair.present.path, match.records, read, present=pair.present)
 
@@ -103,7 +107,7 @@ class KeyCopier:
             if copy is None or version.is_marker or self._reader.is_listed_as_unchanged(version, copy.record):
                 continue
             try:
-                record = await self._reader.describe(version, match.records[index])
+                record = await self._reader.describe(version, match.records[index], copy.record.metadata)
             except VERSION_ERRORS as error:
                 self._run.add_difference("version", version_name(copy.record), error.detail)
                 continue
@@ -139,22 +143,32 @@ class KeyCopier:
         latest = match.copies[-1]  # unless it is new, it must not take the place of a version that stays
         return latest is None or all(one.position < latest.position for one in match.surplus)
 
-    async def _rehearse(self, pair: KeyPair, match: KeyMatch, updated: int) -> None:
+    async def _rehearse(self, pair: KeyPair, match: KeyMatch, updated: int, read: ReadContent) -> None:
+        """Take the place of the writer: get the content of each missing version, but do not download it."""
         report = self._run.report
         report.updated += updated
         if self._run.deletes:
             report.deleted += len(match.surplus)
-        for version, record, copy in zip(pair.listed, match.records, match.copies, strict=True):
+        for record, copy in zip(match.records, match.copies, strict=True):
             if copy is not None:
                 continue
             try:
-                if not version.is_marker:
-                    await self._reader.describe(version, record)
-            except VERSION_ERRORS as error:
-                self._run.add_difference("version", version_name(record), error.detail)
+                if not record.is_marker:
+                    await read(record)
+                if record.is_current:
+                    await self._check_path(record.path)
+            except (*VERSION_ERRORS, errors.IsADirectory, errors.NotADirectory) as error:
+                self._report_failure(WriteFailure(record.path, record, error))
             else:
                 report.copied += 1
-                report.read_bytes += version.size
+                report.read_bytes += record.size
+
+    async def _check_path(self, path: str) -> None:
+        if not self._foreign_files.isdisjoint(PurePosixPath(path).parents):
+            raise errors.NotADirectory(path)
+        with suppress(errors.NotFound):
+            if (await self._run.target.stat(path)).type == "directory":
+                raise errors.IsADirectory(path)
 
     def _count_writes(self, path: str, records: Sequence[VersionRecord]) -> None:
         report = self._run.report

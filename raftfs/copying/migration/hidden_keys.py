@@ -4,9 +4,9 @@ No prefix or marker makes MinIO list such a key, but it serves it. So the names 
 versions come from MinIO's drives, and all else from S3. An object is a directory there with the file ``xl.meta``.
 """
 
-import asyncio
 import heapq
 import os
+import re
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from email.utils import formatdate
@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftfs import errors
+from raftfs.client.api.transfer import for_each
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.thread_pool import to_thread
 from raftfs.copying.migration.listing import ListedVersion
@@ -25,7 +26,7 @@ from raftfs.copying.migration.settings import SourceBucket
 from raftfs.copying.migration.source import SourceError
 
 _OBJECT_FILE: Final = "xl.meta"
-_DIRECTORY_KEY_SUFFIX: Final = "__XLDIR__"
+_DIRECTORY_KEY_PATTERN: Final = re.compile(r"__XLDIR__\Z")
 _OUTDATED: Final = "the drive lacks its latest version; run the import again, with another drive if this persists"
 
 
@@ -67,30 +68,24 @@ async def add_hidden_keys(
 
 async def _list_hidden_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion]]:
     keys = _search_drives(run.minio_drives, bucket.name)
-    while batch := await to_thread(list[_HiddenKey], islice(keys, run.jobs)):
-        lookups = [asyncio.ensure_future(_look_up(run, bucket, hidden)) for hidden in batch]
+    found = dict[str, list[ListedVersion]]()
+
+    async def look_up(hidden: _HiddenKey) -> None:
         try:
-            for lookup in lookups:
-                if versions := await lookup:
-                    yield versions
-        finally:
-            for lookup in lookups:
-                lookup.cancel()
-            await asyncio.gather(*lookups, return_exceptions=True)
+            found[hidden.key] = await _confirm_versions(run, bucket, hidden)
+        except (_UnknownVersions, SourceError) as error:
+            reason = f"MinIO does not list it, and its versions are unknown: {error}"
+            run.add_difference("key", f"{bucket.name}/{hidden.key}", reason)
 
-
-async def _look_up(run: ImportRun, bucket: SourceBucket, hidden: _HiddenKey) -> list[ListedVersion]:
-    """Return what a listing would have for the key, oldest first, or nothing after reporting why that is unknown."""
-    try:
-        return await _confirm_versions(run, bucket, hidden)
-    except (_UnknownVersions, SourceError) as error:
-        reason = f"MinIO does not list it, and its versions are unknown: {error}"
-        run.add_difference("key", f"{bucket.name}/{hidden.key}", reason)
-        return []
+    while batch := await to_thread(list[_HiddenKey], islice(keys, run.jobs)):
+        await for_each(batch, look_up, run.jobs)
+        for hidden in batch:
+            if versions := found.pop(hidden.key, None):
+                yield versions
 
 
 async def _confirm_versions(run: ImportRun, bucket: SourceBucket, hidden: _HiddenKey) -> list[ListedVersion]:
-    """A drive can have missed writes and deletions, so only what MinIO confirms counts."""
+    """Return the versions that MinIO confirms, oldest first. A drive can have missed writes and deletions."""
     versions = []
     for stored in await to_thread(_read_all_versions, hidden.files):
         if version := await _confirm_version(run, bucket, hidden.key, stored):
@@ -98,7 +93,14 @@ async def _confirm_versions(run: ImportRun, bucket: SourceBucket, hidden: _Hidde
     expected_id = None
     if versions and not versions[-1].is_marker:
         expected_id = versions[-1].id or NULL_ID
-    if await _read_current_id(run, f"{bucket.path}/{hidden.key}") != expected_id:
+    try:
+        response = await run.source.request("HEAD", f"{bucket.path}/{hidden.key}", {})
+        current_id = response.headers.get("x-amz-version-id", NULL_ID)
+    except SourceError as error:
+        if error.status != 404:
+            raise
+        current_id = None
+    if current_id != expected_id:
         raise _UnknownVersions(_OUTDATED)
     if versions:
         versions[-1] = versions[-1]._replace(is_latest=True)
@@ -134,17 +136,6 @@ async def _confirm_version(
     return version._replace(size=int(headers["Content-Length"]), etag=headers.get("ETag", "").strip('"'))
 
 
-async def _read_current_id(run: ImportRun, path: str) -> str | None:
-    """Return None if the key has no current version."""
-    try:
-        response = await run.source.request("HEAD", path, {})
-    except SourceError as error:
-        if error.status == 404:
-            return None
-        raise
-    return response.headers.get("x-amz-version-id", NULL_ID)
-
-
 def _read_all_versions(files: Sequence[Path]) -> list[DriveVersion]:
     """Return the versions that any of the drives has, oldest first."""
     found = []
@@ -175,7 +166,7 @@ def _search(directory: Path, prefix: str, *, is_hidden: bool) -> Iterator[tuple[
     except FileNotFoundError:  # MinIO is still in use
         return
     # The key a-1 is listed between a and a/1, so a directory has one place as an object and another as a parent.
-    places = [(_as_key(name), False, name) for name in names]
+    places = [(_DIRECTORY_KEY_PATTERN.sub("/", name), False, name) for name in names]
     places += [(f"{name}/", True, name) for name in names]
     for suffix, is_parent, name in sorted(places):
         file = directory / name / _OBJECT_FILE
@@ -183,9 +174,3 @@ def _search(directory: Path, prefix: str, *, is_hidden: bool) -> Iterator[tuple[
             yield from _search(file.parent, prefix + suffix, is_hidden=is_hidden or file.is_file())
         elif is_hidden and file.is_file():
             yield prefix + suffix, file
-
-
-def _as_key(name: str) -> str:
-    if name.endswith(_DIRECTORY_KEY_SUFFIX):
-        return name.removesuffix(_DIRECTORY_KEY_SUFFIX) + "/"
-    return name

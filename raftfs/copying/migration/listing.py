@@ -85,8 +85,6 @@ async def list_keys(
 def _oldest_first(listed: list[ListedVersion]) -> list[ListedVersion]:
     """The listing's order counts, because times can be equal or out of order. But some stores list the delete markers
     apart from the versions, so two such groups are merged by time."""
-    if len(listed) == 1:
-        return listed
     newest_first = list({version.id: version for version in listed}.values())
     groups = [list(group) for _, group in groupby(newest_first, lambda version: version.is_marker)]
     if len(groups) == 2:

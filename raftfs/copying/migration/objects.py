@@ -1,24 +1,26 @@
 """Reads the attributes and the data of the source's versions, as portable records."""
 
 import asyncio
-import hashlib
+import functools
 import re
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from raftfs import errors, limits
-from raftfs.client.checksums import UPLOAD_KEY
+from raftfs.client.checksums import PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY
 from raftfs.client.http.body import SeekableBody
 from raftfs.common.http.proxies import Headers
+from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.copying.migration import acls
 from raftfs.copying.migration.listing import ListedVersion, malformed_response, parse_time_ms
 from raftfs.copying.migration.report import IMPORTER, ImportRun
-from raftfs.copying.migration.settings import SourceBucket
+from raftfs.copying.migration.settings import NOT_ENCRYPTED, SourceBucket
 from raftfs.copying.migration.source import SourceError, SourceResponse
+from raftfs.copying.portable.version_plan import active_part
 from raftfs.copying.portable.version_writer import Content
 from raftfs.copying.portable.versions import VersionObjectLock, VersionRecord
 from raftfs.interfaces.s3.operations.objects import parse_tagging
@@ -26,6 +28,7 @@ from raftfs.interfaces.s3.protocol import attributes, checksums, lock_headers, x
 from raftfs.interfaces.s3.protocol.attributes import Checksums
 from raftfs.interfaces.s3.protocol.documents import SCHEMAS
 from raftfs.interfaces.s3.protocol.errors import S3Error
+from raftfs.interfaces.s3.protocol.lifecycle import DAY_S
 from raftfs.interfaces.s3.protocol.request import decode_text
 
 VERSION_ERRORS: Final = (errors.NotFound, errors.Forbidden, errors.CorruptData)
@@ -42,7 +45,9 @@ _PERMISSIONS: Final = {
     "legal-hold": "s3:GetObjectLegalHold",
 }
 _CHANGED: Final = "it was changed or deleted at the source during this run; run the import again"
-_WRONG_MD5: Final = "the data that the source returns does not match its ETag"
+PART_KEYS: Final = (PARTS_KEY, PART_CHECKSUMS_KEY)
+# A release that does not know this request returns the data instead, so the range limits that.
+_PART_ATTRIBUTES: Final = {"x-amz-object-attributes": "ObjectParts", "x-amz-max-parts": "10000", "range": "bytes=0-0"}
 
 
 class ObjectReader:
@@ -54,7 +59,6 @@ class ObjectReader:
         self._requests = asyncio.Semaphore(run.jobs)
         self._has_tags = True
         self._has_checked_permissions = False
-        self.has_seen_encryption = False
 
     def partial_record(self, version: ListedVersion, *, is_last: bool) -> VersionRecord:
         return VersionRecord(
@@ -72,10 +76,8 @@ class ObjectReader:
     async def check_permissions_once(self, versions: Sequence[ListedVersion]) -> None:
         """Raise SourceError if the access key may not read tags or locks, which S3 would then omit from its responses
         without an error. Only the first version with data is checked."""
-        if self._has_checked_permissions:
-            return
         version = next((one for one in versions if not one.is_marker), None)
-        if version is None:
+        if version is None or self._has_checked_permissions:
             return
         self._has_checked_permissions = True
         for subresource in _PERMISSIONS if self._bucket.has_locks else ["tagging"]:
@@ -93,7 +95,6 @@ class ObjectReader:
         headers = version.headers
         if headers is None:
             return False
-        self.has_seen_encryption |= _ENCRYPTION_HEADER in headers
         try:
             metadata = attributes.metadata_from_headers(headers) | _tags_as_metadata(version.tags)
             lock = self._parse_lock(headers)
@@ -111,57 +112,77 @@ class ObjectReader:
             try:
                 await self._request("HEAD", key, version_id)
             except SourceError as error:
-                if error.status == 404:
-                    return False
-                if error.status != 405:  # a delete marker
+                if error.status not in (404, 405):
                     raise
+                return error.status == 405  # a delete marker
         return True
 
-    async def describe(self, version: ListedVersion, partial: VersionRecord) -> VersionRecord:
-        """Return the complete record of a version. Raises VERSION_ERRORS."""
-        record, _ = await self._fetch("HEAD", version, partial)
+    async def describe(
+        self, version: ListedVersion, partial: VersionRecord, copy_metadata: Mapping[str, str]
+    ) -> VersionRecord:
+        """Return the complete record of a version, with the parts that its copy has. Raises VERSION_ERRORS."""
+        with _translating_errors():
+            record, _ = await self._fetch("HEAD", version, partial)
+            record.metadata.update({key: copy_metadata[key] for key in PART_KEYS if key in copy_metadata})
+            self._check_limits(record)
         return record
 
     async def read(self, version: ListedVersion, partial: VersionRecord) -> Content:
-        """Return the complete record and the data of a version. This and the body raise VERSION_ERRORS."""
-        is_small = version.size <= limits.CLIENT_BLOCK_BYTES
-        record, response = await self._fetch("GET" if is_small else "HEAD", version, partial)
-        # The ETag of an encrypted object need not be the MD5 of its data.
-        has_md5 = _MD5_PATTERN.fullmatch(version.etag) is not None and _ENCRYPTION_HEADER not in response.headers
-        if not is_small:
-            return Content(_ObjectBody(self._run, record.path, version, has_md5=has_md5), record)
-        self._run.report.read_bytes += len(response.body)
+        """Return the complete record and the data of a version. This and the body raise VERSION_ERRORS.
+        In a dry run, the data is always a stream, so that nothing is downloaded unless it is read."""
+        is_streamed = version.size > (0 if self._run.mode == "dry-run" else limits.CLIENT_BLOCK_BYTES)
+        with _translating_errors():
+            record, response = await self._fetch("HEAD" if is_streamed else "GET", version, partial)
+            if _ENCRYPTION_HEADER in response.headers and not self._run.skips(self._bucket.name, "encryption"):
+                raise errors.Forbidden(f"it is left out, because {NOT_ENCRYPTED}")
+            if is_streamed:  # HEAD succeeds even if the data is archived, or its encryption key is unavailable
+                await self._request("GET", version.key, version.id, headers={"range": "bytes=0-0"})
+            sums = self._checksums(version, response.headers)
+            parts = await self._read_parts(version, with_checksums=bool(sums.algorithm))
+            if parts:
+                record.metadata.update(attributes.parts_to_metadata(parts, ""))
+                del record.metadata[UPLOAD_KEY]
+            digest = self._expected_digest(sums, [size for size, _ in parts], response.headers)
+            self._check_limits(record)
+        body = _ObjectBody(self._run, record.path, version, digest)
+        if is_streamed:
+            return Content(body, record)
         if len(response.body) != version.size:
             raise errors.CorruptData("the data that the source returns does not have the listed size")
-        if has_md5 and hashlib.md5(response.body, usedforsecurity=False).hexdigest() != version.etag:
-            raise errors.CorruptData(_WRONG_MD5)
+        body.check_next(response.body)
         return Content(response.body, record)
 
     async def _fetch(
         self, method: str, version: ListedVersion, partial: VersionRecord
     ) -> tuple[VersionRecord, SourceResponse]:
+        """Return the record without the sizes and checksums of the parts, which cost one request each."""
         if version.headers is not None and _CUSTOMER_KEY_HEADER in version.headers:
             raise errors.Forbidden("it is encrypted with a key that only its client has (SSE-C)")
-        with _translating_errors():
-            response = await self._request(method, version.key, version.id, headers=_WITH_CHECKSUMS)
-            headers = response.headers
-            if headers.get("ETag", "").strip('"') != version.etag:
-                raise errors.NotFound(_CHANGED)
-            self.has_seen_encryption |= _ENCRYPTION_HEADER in headers
-            metadata = attributes.metadata_from_headers(headers)
-            metadata |= _tags_as_metadata(await self._read_tags(version, headers, method))
-            if not version.key.endswith("/") and version.etag:
-                metadata |= await self._read_checksums_and_parts(version, headers)
-            record = replace(
-                partial,
-                content_type=_content_type(headers),
-                metadata=metadata,
-                public=partial.is_current and await self._is_public(version),
-                lock=self._parse_lock(headers),
-                is_partial=False,
-            )
-        _check_limits(record)
+        response = await self._request(method, version.key, version.id, headers=_WITH_CHECKSUMS)
+        headers = response.headers
+        if headers.get("ETag", "").strip('"') != version.etag:
+            raise errors.NotFound(_CHANGED)
+        metadata = attributes.metadata_from_headers(headers)
+        metadata |= _tags_as_metadata(await self._read_tags(version, headers, method))
+        if not version.key.endswith("/") and version.etag:
+            metadata |= attributes.checksums_to_metadata(self._checksums(version, headers), version.size)
+        record = replace(
+            partial,
+            content_type=_content_type(headers),
+            metadata=metadata,
+            public=partial.is_current and await self._is_public(version),
+            lock=self._parse_lock(headers),
+            is_partial=False,
+        )
         return record, response
+
+    def _check_limits(self, record: VersionRecord) -> None:
+        """Make the cluster's checks in advance, because a dry run sends it nothing."""
+        check_content_type(record.content_type)
+        check_metadata(record.metadata)
+        remaining_s = ((record.lock and record.lock.retain_until_ms) or 0) / 1000 - time.time()
+        if reason := self._run.why_not_retained(remaining_s / DAY_S):
+            raise errors.Forbidden(reason)
 
     async def _read_tags(self, version: ListedVersion, headers: Headers, method: str) -> dict[str, str]:
         count = headers.get("x-amz-tagging-count", "0")
@@ -173,42 +194,46 @@ class ObjectReader:
         response = await self._request("GET", version.key, version.id, {"tagging": ""})
         return parse_tagging(xml.parse(response.body, "Tagging", SCHEMAS["Tagging"]))
 
-    async def _read_checksums_and_parts(self, version: ListedVersion, headers: Headers) -> dict[str, str]:
+    def _checksums(self, version: ListedVersion, headers: Headers) -> Checksums:
         sums = _parse_checksums(version.etag, headers)
         # Garage returns a checksum of the parts' checksums, even for one part, in the form of a checksum of the data.
         # Clients that compare it with the data would reject the object.
-        is_ambiguous = (
-            _MULTIPART_PATTERN.fullmatch(version.etag) is not None
-            and sums.checksum_type == "FULL_OBJECT"
-            and "x-amz-checksum-type" not in headers
-            and not self._run.source.is_minio
-        )
-        if is_ambiguous:
-            sums = Checksums(version.etag)
-        parts = await self._read_parts(version, with_checksums=not is_ambiguous)
-        return attributes.checksums_to_metadata(sums, version.size) | parts
+        kind = headers.get("x-amz-checksum-type", "FULL_OBJECT" if self._run.source.is_minio else "")
+        is_ambiguous = sums.checksum_type == "FULL_OBJECT" != kind and _MULTIPART_PATTERN.fullmatch(version.etag)
+        return Checksums(version.etag) if is_ambiguous else sums
 
-    async def _read_parts(self, version: ListedVersion, *, with_checksums: bool) -> dict[str, str]:
-        """Return the metadata that lets clients request single parts, if the source reveals their sizes."""
+    def _expected_digest(self, sums: Checksums, part_sizes: list[int], headers: Headers) -> _Digest | None:
+        """Return the checksum, or else the MD5 in the ETag, if it can be computed from the data."""
+        if sums.checksum_type == "FULL_OBJECT" or (sums.algorithm and part_sizes):
+            value = checksums.decode(sums.algorithm, sums.checksum.partition("-")[0])
+            return _Digest("checksum", sums.algorithm, value, part_sizes if "-" in sums.checksum else [])
+        # On AWS, which encrypts every object, AES256 leaves the ETag as it is. Other encryption, and MinIO's, does not.
+        encryption = headers.get(_ENCRYPTION_HEADER)
+        has_md5 = encryption is None or (encryption == "AES256" and not self._run.source.is_minio)
+        if has_md5 and (part_sizes or _MD5_PATTERN.fullmatch(sums.etag)):
+            return _Digest("ETag", "md5", bytes.fromhex(sums.etag.partition("-")[0]), part_sizes)
+        return None
+
+    async def _read_parts(self, version: ListedVersion, *, with_checksums: bool) -> list[tuple[int, Checksums]]:
+        """Return the size and the checksum of each part of a multipart object, if the source reveals them."""
         match = _MULTIPART_PATTERN.fullmatch(version.etag)
         if match is None:
-            return {}
+            return []
+        request = functools.partial(self._request, key=version.key, version_id=version.id)
         parts = []
-        for number in range(1, int(match[1]) + 1):
-            try:
-                query = {"partNumber": str(number)}
-                response = await self._request("HEAD", version.key, version.id, query, _WITH_CHECKSUMS)
-            except SourceError as error:
-                if error.status in (400, 416) or error.is_not_implemented:
-                    return {}
+        try:
+            if self._run.source.is_seaweedfs:  # its HEAD ignores partNumber
+                response = await request("GET", query={"attributes": ""}, headers=_PART_ATTRIBUTES)
+                parts = [(int(size), Checksums("")) for size in re.findall(rb"<Size>(\d+)<", response.body)]
+            for number in range(len(parts), int(match[1])):
+                response = await request("HEAD", query={"partNumber": str(number + 1)}, headers=_WITH_CHECKSUMS)
+                size = int(response.headers.get("Content-Length", "0"))
+                parts.append((size, _parse_checksums("", response.headers) if with_checksums else Checksums("")))
+        except SourceError as error:
+            if error.status not in (400, 416) and not error.is_not_implemented:
                 raise
-            size = int(response.headers.get("Content-Length", "0"))
-            parts.append((size, _parse_checksums("", response.headers) if with_checksums else Checksums("")))
-        if sum(size for size, _ in parts) != version.size:
-            return {}
-        metadata = attributes.parts_to_metadata(parts, "")
-        del metadata[UPLOAD_KEY]
-        return metadata
+            return []
+        return parts if sum(size for size, _ in parts) == version.size else []
 
     async def _is_public(self, version: ListedVersion) -> bool:
         if not self._bucket.honors_acls:
@@ -223,9 +248,7 @@ class ObjectReader:
 
     def with_skipped_acl(self, record: VersionRecord, *, is_copy_public: bool) -> VersionRecord:
         """Return the record for a version that has a copy. Like any skipped setting, its ACL stays as it is."""
-        if self._run.skips(self._bucket.name, "acl"):
-            return replace(record, public=is_copy_public)
-        return record
+        return replace(record, public=is_copy_public) if self._run.skips(self._bucket.name, "acl") else record
 
     def _parse_lock(self, headers: Headers) -> VersionObjectLock | None:
         if not self._bucket.has_locks:
@@ -251,44 +274,56 @@ class ObjectReader:
             return await self._run.source.request(method, f"{self._bucket.path}/{key}", parameters, headers)
 
 
-class _ObjectBody(SeekableBody):
-    """The data of a large version. If its ETag is an MD5, the last piece is withheld unless the data matches."""
+class _Digest(NamedTuple):
+    """The value in an ETag or a checksum. With ``part_sizes``, it is the digest of the parts' digests."""
 
-    def __init__(self, run: ImportRun, path: str, version: ListedVersion, *, has_md5: bool) -> None:
+    name: str
+    algorithm: str
+    value: bytes
+    part_sizes: list[int]
+
+
+class _ObjectBody(SeekableBody):
+    """The data of a version. The last piece is withheld unless the data matches its digest."""
+
+    def __init__(self, run: ImportRun, path: str, version: ListedVersion, digest: _Digest | None) -> None:
         self.size = version.size
         self._run = run
         self._path = path
         self._version = version
-        self._md5 = hashlib.md5(usedforsecurity=False) if has_md5 else None
-        self._read_until = 0  # a retried upload reads some bytes again
+        self._digest = digest
+        self._checked_bytes = 0
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
-        if start > self._read_until:  # the cluster already has the beginning
-            self._md5 = None
-            self._read_until = start
+        if start == 0:  # otherwise an upload resumes, and the check continues where it was
+            self._checked_bytes = 0
+        offset = min(start, self._checked_bytes)
         version = self._version
-        pieces = self._run.source.stream(self._path, version_query(version.id), version.etag, self.size, start)
+        pieces = self._run.source.stream(self._path, version_query(version.id), version.etag, self.size, offset)
         with _translating_errors():
             async with aclosing(pieces):
                 async for piece in pieces:
-                    self._record_new_bytes(piece[self._read_until - start :])
-                    start += len(piece)
-                    if start == self.size and self._md5 is not None and self._md5.hexdigest() != version.etag:
-                        raise errors.CorruptData(_WRONG_MD5)
-                    yield piece
+                    self.check_next(piece[self._checked_bytes - offset :])
+                    if needed := piece[max(0, start - offset) :]:
+                        yield needed
+                    offset += len(piece)
 
-    def _record_new_bytes(self, data: bytes) -> None:
-        self._read_until += len(data)
+    def check_next(self, data: bytes) -> None:
         self._run.report.read_bytes += len(data)
-        if self._md5 is not None:
-            self._md5.update(data)
+        digest = self._digest
+        if digest is not None and self._checked_bytes == 0:
+            self._hasher = checksums.new_object_hasher(digest.algorithm, digest.part_sizes)
+        self._checked_bytes += len(data)
+        if digest is not None:
+            self._hasher.update(data)
+            if self._checked_bytes == self.size and self._hasher.digest() != digest.value:
+                raise errors.CorruptData(f"the data that the source returns does not match its {digest.name}")
 
 
 def active_lock(lock: VersionObjectLock | None) -> VersionObjectLock | None:
     """Return what still protects a version. A retention that has ended is not imported."""
-    if lock is None or (lock.retain_until_ms or 0) > time.time() * 1000:
-        return lock
-    return VersionObjectLock(legal_hold=True) if lock.legal_hold else None
+    active = active_part(lock, int(time.time() * 1000))
+    return None if active == VersionObjectLock() else active
 
 
 def version_query(version_id: str | None) -> dict[str, str]:
@@ -310,27 +345,17 @@ def _parse_checksums(etag: str, headers: Headers) -> Checksums:
     return Checksums(etag)
 
 
-def _check_limits(record: VersionRecord) -> None:
-    """The cluster would reject these too, but a dry run must find them."""
-    content_type = record.content_type or ""
-    if len(content_type) > limits.CONTENT_TYPE_BYTES_MAX or not (content_type.isascii() and content_type.isprintable()):
-        raise errors.Forbidden(
-            f"raftfs limits a content type to {limits.CONTENT_TYPE_BYTES_MAX} printable ASCII characters"
-        )
-    size = sum(len(key.encode()) + len(value.encode()) for key, value in record.metadata.items())
-    if len(record.metadata) > limits.METADATA_KEYS_MAX or size > limits.METADATA_BYTES_MAX:
-        raise errors.Forbidden(
-            f"raftfs limits metadata to {limits.METADATA_KEYS_MAX} keys and {limits.METADATA_BYTES_MAX} bytes"
-        )
-
-
 @contextmanager
 def _translating_errors() -> Iterator[None]:
     try:
         yield
     except S3Error as error:
         raise errors.Forbidden(f"raftfs cannot store its attributes: {error.message}") from None
+    except (errors.InvalidRequest, errors.TooLarge) as error:
+        raise errors.Forbidden(f"raftfs cannot store its attributes: {error.detail}") from None
     except SourceError as error:
+        if error.code == "InvalidObjectState":
+            raise errors.Forbidden("it is archived; restore it at the source, and run the import again") from None
         if error.status in (404, 412):
             raise errors.NotFound(_CHANGED) from None
         if error.is_denied:

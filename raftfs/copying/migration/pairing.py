@@ -13,6 +13,7 @@ from raftfs.copying.migration.seaweedfs_listing import SeaweedfsListing
 from raftfs.copying.migration.settings import SourceBucket
 from raftfs.copying.portable.version_export import export_versions, read_histories
 from raftfs.copying.portable.versions import KeyHistory
+from raftfs.interfaces.s3.operations.object_versions import can_exist
 
 
 class KeyPair(NamedTuple):
@@ -87,6 +88,9 @@ async def _list_representable_keys(run: ImportRun, bucket: SourceBucket) -> Asyn
                 reason = "another key is one of its parent directories; rename either of them at the source"
             if reason is None and latest.key.endswith("/") and latest.size:
                 reason = "a key that ends in / is a directory in raftfs, and cannot have data"
+            limit = run.version_id_characters_max
+            if any(one.id is not None and (len(one.id) > limit or not can_exist(one.id)) for one in listed):
+                reason = f"this cluster limits a version ID to {limit} visible ASCII characters"
             if reason is not None:
                 run.add_difference("key", f"{bucket.name}/{latest.key}", reason)
                 continue

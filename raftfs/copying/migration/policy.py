@@ -15,20 +15,34 @@ def supported_part(document: str, bucket: str) -> str | None:
     if one of its denials is not supported, or restricts them: without that statement, they could allow more."""
     try:
         policy = json.loads(document)
-        statements = sorted(_as_list(policy["Statement"]), key=canonical_text)
+        statements = sorted(as_list(policy["Statement"]), key=canonical_text)
         denials = [statement for statement in statements if statement["Effect"] != "Allow"]
     except ValueError, KeyError, TypeError:
         return None
     accepted = list[dict[str, Any]]()
     for action in _ACTIONS:
         for statement in statements:
-            patterns = _as_list(statement.get("Action", []))
+            patterns = as_list(statement.get("Action", []))
             if statement in denials or not any(fnmatchcase(action.lower(), str(one).lower()) for one in patterns):
                 continue
             part = {name: value for name, value in statement.items() if name != "Sid"} | {"Action": [action]}
             if _render_if_supported(policy, [*accepted, part], bucket) is not None:
                 accepted.append(part)
     return _render_if_supported(policy, [*accepted, *denials], bucket) if accepted else None
+
+
+def may_deny_reads(policy: bytes) -> bool:
+    """Return True unless it is certain that a bucket policy overrides no object's ACL, which a ``Deny`` can."""
+    try:
+        for statement in as_list(json.loads(policy)["Statement"]):
+            if statement["Effect"] == "Allow":
+                continue
+            patterns = as_list(statement.get("Action", "*"))  # with NotAction, it can be any
+            if any(fnmatchcase("s3:getobject", str(pattern).lower()) for pattern in patterns):
+                return True
+    except ValueError, KeyError, TypeError:
+        return True
+    return False
 
 
 def _render_if_supported(policy: dict[str, Any], statements: list[Any], bucket: str) -> str | None:
@@ -49,5 +63,5 @@ def canonical_text(value: Any) -> str:
     return json.dumps(value)
 
 
-def _as_list(value: Any) -> list[Any]:
+def as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]

@@ -1,6 +1,6 @@
 """The options of one run of an import, and its results."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -9,6 +9,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.copying.migration.source import S3Source
 from raftfs.copying.portable.omissions import Omissions
+from raftfs.models.settings import Settings
 
 Mode = Literal["import", "dry-run", "verify"]
 
@@ -64,14 +65,16 @@ class ImportRun:
 
     source: S3Source
     target: AsyncClient
+    target_settings: Settings
+    version_id_characters_max: int
     mode: Mode
     deletes: bool
     overwrites: bool
-    skipped: frozenset[str]
+    skipped: Collection[str]
     minio_drives: tuple[Path, ...]
     jobs: int
-    report: ImportReport
     on_difference: Callable[[Difference], object] | None
+    report: ImportReport = field(default_factory=ImportReport)
 
     def add_difference(self, what: str, name: str, reason: str) -> None:
         self.report.differences.add(what, reason, name)
@@ -84,6 +87,10 @@ class ImportRun:
 
     def skips(self, bucket: str, setting: str) -> bool:
         return setting in self.skipped or f"{bucket}:{setting}" in self.skipped
+
+    def why_not_retained(self, days: float) -> str | None:
+        days_max = self.target_settings.retention_days_max or 0
+        return f"its retention exceeds the {days_max} days that retention_days_max allows" if days > days_max else None
 
     def may_change(self, author: TreeAuthor | None) -> bool:
         return self.overwrites or author == IMPORTER

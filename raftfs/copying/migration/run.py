@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from difflib import get_close_matches
 from pathlib import Path
@@ -10,17 +10,20 @@ from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
+from raftfs.client.api.transfer import for_each
 from raftfs.client.argument_types import wrong_type
 from raftfs.client.format_check import require_served_format
+from raftfs.compatibility.formats import Since
+from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.copying.backup.arguments import check_client
 from raftfs.copying.migration import hidden_keys, target_bucket
 from raftfs.copying.migration.copying import KeyCopier
 from raftfs.copying.migration.directories import DirectoryCleaner
 from raftfs.copying.migration.listing import list_buckets
 from raftfs.copying.migration.objects import ObjectReader
-from raftfs.copying.migration.pairing import KeyPair, pair_keys
+from raftfs.copying.migration.pairing import pair_keys
 from raftfs.copying.migration.report import Difference, ImportReport, ImportRun, Mode
-from raftfs.copying.migration.settings import NOT_ENCRYPTED, OPTIONAL_SETTINGS, SourceBucket, read_bucket
+from raftfs.copying.migration.settings import OPTIONAL_SETTINGS, SourceBucket, read_bucket
 from raftfs.copying.migration.source import S3Source, SourceError, SourceUnavailable
 from raftfs.copying.migration.target_bucket import TargetBucket
 from raftfs.copying.migration.users import SKIP_USERS, import_users
@@ -58,7 +61,7 @@ async def import_buckets(
     interrupted one. Requires ``admin:/``. Check ``differences`` in the result. With all buckets
     of a MinIO server, also copy its access policies, users and service accounts.
 
-    - ``dry_run``: change nothing, but report what an import would leave out.
+    - ``dry_run``: change nothing, but make all checks that need no download, and report the same differences.
     - ``verify``: change nothing, but compare the configuration, the versions and all data.
     - ``delete``: also delete the imported versions, users and service accounts that the source no longer has.
     - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
@@ -77,24 +80,27 @@ async def import_buckets(
         raise wrong_type("source", "an S3Source", source)
     if dry_run and verify:
         raise errors.InvalidRequest("a run is either a dry run or a verification")
-    if jobs < 1:
-        raise errors.InvalidRequest("jobs must be at least 1")
+    if not 1 <= jobs <= limits.CLIENT_TRANSFERS_AT_ONCE_MAX:
+        raise errors.InvalidRequest(f"jobs must be from 1 to {limits.CLIENT_TRANSFERS_AT_ONCE_MAX}")
     mode: Mode = "import"
     if dry_run:
         mode = "dry-run"
     elif verify:
         mode = "verify"
-    drives = tuple(map(Path, minio_drives))
-    report = ImportReport()
-    run = ImportRun(source, client, mode, delete, overwrite, frozenset(skip), drives, jobs, report, on_difference)
     selected = await _select_buckets(source, buckets)
     _check_skipped(skip, selected)
+    has_short_ids = UNDECIDED < await require_served_format(client) < Since.LONG_VERSION_IDS
+    id_limit = limits.FORMAT_10_VERSION_ID_CHARACTERS_MAX if has_short_ids else limits.VERSION_ID_CHARACTERS_MAX
+    if not verify and not await is_admin(client):
+        raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
+    settings = await client.admin.cluster.settings()
+    drives = tuple(map(Path, minio_drives))
+    run = ImportRun(source, client, settings, id_limit, mode, delete, overwrite, skip, drives, jobs, on_difference)
     if skip:
-        run.add_note(f"These settings were neither imported nor compared: {', '.join(sorted(run.skipped))}.")
+        run.add_note(f"These settings were neither imported nor compared: {', '.join(sorted(set(skip)))}.")
     for name in selected:
         for drive in drives:
             hidden_keys.check_drive(drive, name)
-    await _check_cluster(run)
     with _reporting_progress(run.report, progress):
         for name, created_ms in selected.items():
             run.report.bucket = name
@@ -150,13 +156,6 @@ def _check_skipped(skipped: Collection[str], buckets: Collection[str]) -> None:
             raise errors.InvalidRequest(f"cannot skip {text!r}: {bucket!r} is not one of the imported buckets")
 
 
-async def _check_cluster(run: ImportRun) -> None:
-    """Fail before anything is created if versions could not be written."""
-    await require_served_format(run.target)
-    if run.mode == "import" and not await is_admin(run.target):
-        raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
-
-
 async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> None:
     bucket = await read_bucket(run, name, created_ms)
     if bucket is None:
@@ -175,25 +174,14 @@ async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> N
         return
     await DirectoryCleaner(run, bucket, reader).clean()
     await target.reconcile(target_bucket.AFTER_OBJECTS)
-    if (bucket.is_encrypted or reader.has_seen_encryption) and not run.skips(name, "encryption"):
-        run.add_difference("setting", f"{name} (encryption)", NOT_ENCRYPTED)
 
 
 async def _process_keys(run: ImportRun, bucket: SourceBucket, reader: ObjectReader) -> None:
-    async with aclosing(pair_keys(run, bucket)) as pairs:
-        if run.mode == "verify":
-            await _process_concurrently(pairs, reader, KeyVerifier(run, bucket, reader).process, run.jobs)
-        else:
-            async with KeyCopier(run, bucket, reader) as copier:
-                await _process_concurrently(pairs, reader, copier.process, run.jobs)
-
-
-async def _process_concurrently(
-    pairs: AsyncIterator[KeyPair], reader: ObjectReader, process: Callable[[KeyPair], Awaitable[None]], jobs: int
-) -> None:
+    copier = KeyCopier(run, bucket, reader)
+    process = KeyVerifier(run, bucket, reader).process if run.mode == "verify" else copier.process
     taking = asyncio.Lock()
 
-    async def work() -> None:
+    async def work(_: int) -> None:
         while True:
             async with taking:
                 pair = await anext(pairs, None)
@@ -202,12 +190,8 @@ async def _process_concurrently(
                 await reader.check_permissions_once(pair.listed)
             await process(pair)
 
-    try:
-        async with asyncio.TaskGroup() as group:
-            for _ in range(jobs):
-                group.create_task(work())
-    except ExceptionGroup as failures:
-        raise failures.exceptions[0] from None
+    async with aclosing(pair_keys(run, bucket)) as pairs, copier.writing():
+        await for_each(range(run.jobs), work, run.jobs)
 
 
 @contextmanager

@@ -50,6 +50,7 @@ NOT_ENCRYPTED: Final = (
     "encrypted_storage=1`, then pass --skip encryption"
 )
 
+_RESTRICTIONS: Final = ("public-access-block", "ownership")
 _UNSUPPORTED: Final = {
     "replication": ("Rule", "raftfs replicates whole clusters with `raftfs replicate`"),
     "website": (None, "raftfs does not serve buckets as websites"),
@@ -72,7 +73,6 @@ class SourceBucket:
     """Whether its policy may override those ACLs."""
     is_policy_suspended: bool = False
     """Whether it has ``RestrictPublicBuckets``."""
-    is_encrypted: bool = False
 
     @property
     def path(self) -> str:
@@ -88,7 +88,7 @@ class SourceBucket:
 
 
 async def read_bucket(run: ImportRun, name: str, created_ms: int | None) -> SourceBucket | None:
-    """Return None, after reporting why, if it is unknown whether the bucket has versions or locks."""
+    """Return None, after reporting why, if the bucket is encrypted, or may have unknown versions or locks."""
     reader = _SettingsReader(run, SourceBucket(name, created_ms))
     return reader.bucket if await reader.read_all() else None
 
@@ -103,6 +103,9 @@ class _SettingsReader:
             if not await self._read_setting(name, read):
                 self._run.add_difference("bucket", self.bucket.name, f"it is skipped, as its {name} setting is unknown")
                 return False
+        if await self._is_in_use("encryption", None):
+            self._report("encryption", f"the bucket is skipped, because {NOT_ENCRYPTED}")
+            return False
         await self._read_setting("cors", self._read_cors)
         await self._read_setting("tags", self._read_tags)
         await self._read_setting("lifecycle", self._read_lifecycle)
@@ -110,14 +113,15 @@ class _SettingsReader:
         if self._run.source.is_minio:
             await self._read_setting("quota", self._read_minio_quota)
         await self._read_access()
-        await self._check_unsupported_settings()
+        for name, (element, reason) in _UNSUPPORTED.items():
+            if await self._is_in_use(name, element):
+                self._report(name, reason)
         return True
 
     async def _read_setting(self, name: str, read: Callable[[], Awaitable[Any]]) -> bool:
         """Return False if it failed. The target then keeps the value that it has."""
-        return self._skips(name) or await self._try_read(name, read)
-
-    async def _try_read(self, name: str, read: Callable[[], Awaitable[Any]]) -> bool:
+        if self._skips(name) and name not in _RESTRICTIONS:
+            return True
         try:
             self.bucket.settings[name] = await read()
         except SourceError as error:
@@ -143,6 +147,8 @@ class _SettingsReader:
 
     async def _fetch(self, subresource: str) -> bytes | None:
         """Return None if the setting is not configured, or if the source does not have that feature."""
+        if self._run.source.is_minio and subresource in ("acl", "publicAccessBlock", "ownershipControls"):
+            return None
         try:
             body = (await self._run.source.request("GET", self.bucket.path, {subresource: ""})).body
         except SourceError as error:
@@ -209,7 +215,7 @@ class _SettingsReader:
             except S3Error as error:
                 self._report("lifecycle", f"{label} is left out: {error.message}")
                 continue
-            if not self.bucket.is_versioned and await self._exceeds_history(rule):
+            if not self.bucket.is_versioned and self._exceeds_history(rule):
                 reason = "the bucket has no versioning, and the cluster's history is shorter"
                 self._report("lifecycle", f"the expiry of noncurrent versions in {label} is left out: {reason}")
                 rule = rule.model_copy(update={"noncurrent_s": None, "noncurrent_keep": 0})
@@ -218,11 +224,9 @@ class _SettingsReader:
             rules.append(rule.model_dump())
         return rules or None
 
-    async def _exceeds_history(self, rule: LifecycleRule) -> bool:
+    def _exceeds_history(self, rule: LifecycleRule) -> bool:
         """The cluster would reject such a rule, and all others of the bucket with it."""
-        if rule.noncurrent_s is None and not rule.noncurrent_keep:
-            return False
-        history = await self._run.target.admin.cluster.settings()
+        history = self._run.target_settings
         return (rule.noncurrent_s or 0) > history.history_age_s or rule.noncurrent_keep > history.history_versions
 
     async def _read_notifications(self) -> Any:
@@ -266,18 +270,16 @@ class _SettingsReader:
         """Read what grants public access, and what restricts it. A restriction is read even if it is skipped, because
         it still limits the grants. If one is unknown, nothing is granted."""
         settings = self.bucket.settings
-        restrictions = {"public-access-block": self._read_access_block, "ownership": self._read_ownership}
-        is_known = True
-        for name, read in restrictions.items():
-            is_known &= await self._try_read(name, read)
+        is_known = await self._read_setting("public-access-block", self._read_access_block)
+        is_known &= await self._read_setting("ownership", self._read_ownership)
         if not self._skips("acl"):
-            settings["acl"] = None  # it has another meaning in raftfs, so one that an earlier release imported ends
+            settings["acl"] = None  # earlier releases imported it as a public share, which must end
         if is_known:
             await self._read_grants()
         else:
             for name in ("policy", "acl"):
                 self._report(name, "it is left out, because the restrictions of public access are unknown")
-        for name in filter(self._skips, restrictions):
+        for name in filter(self._skips, _RESTRICTIONS):
             settings.pop(name, None)
 
     async def _read_grants(self) -> None:
@@ -306,16 +308,13 @@ class _SettingsReader:
             document = await self._fetch("policy")
         except SourceError:
             return True
-        return document is not None and acls.may_deny_reads(document)
+        return document is not None and policy.may_deny_reads(document)
 
     async def _read_acl(self) -> acls.Acl | None:
         """Return an ACL without an owner if the source ignores ACLs, and None if that is unknown."""
-        no_acl = acls.Acl(has_owner=False, is_public=False, has_other_grants=False)
-        if self._run.source.is_minio:
-            return no_acl
         try:
             body = await self._fetch("acl")
-            return no_acl if body is None else acls.parse_acl(body)
+            return acls.Acl() if body is None else acls.parse_acl(body)
         except SourceError as error:
             self._report_unreadable("acl", error)
         except S3Error as error:
@@ -323,14 +322,10 @@ class _SettingsReader:
         return None
 
     async def _read_access_block(self) -> Any:
-        if self._run.source.is_minio:
-            return None
         document = await self._fetch_document("publicAccessBlock", "PublicAccessBlockConfiguration")
         return None if document is None else msgspec.structs.asdict(parse_block(document))
 
     async def _read_ownership(self) -> str | None:
-        if self._run.source.is_minio:
-            return None
         document = await self._fetch_document("ownershipControls", "OwnershipControls")
         rule = None if document is None else document.find("Rule")
         if rule is None:
@@ -349,7 +344,7 @@ class _SettingsReader:
         except (MalformedPolicy, UnsupportedPolicy) as error:
             reason = str(error)
         else:
-            if not access.writable or (await self._run.target.admin.cluster.settings()).allow_anonymous_writes:
+            if not access.writable or self._run.target_settings.allow_anonymous_writes:
                 return document
             reason = "its writes need `raftfs cluster settings allow_anonymous_writes=1`"
         part = policy.supported_part(document, self.bucket.name)
@@ -357,21 +352,16 @@ class _SettingsReader:
         self._report("policy", f"{outcome}: {reason}")
         return part
 
-    async def _check_unsupported_settings(self) -> None:
-        for name in ("encryption", *_UNSUPPORTED):
-            if self._skips(name):
-                continue
-            try:
-                document = xml.Element(await self._fetch_tree(name))
-            except SourceError as error:
-                self._report_unreadable(name, error)
-                continue
-            if name == "encryption":
-                self.bucket.is_encrypted = bool(document.children)
-                continue
-            element, reason = _UNSUPPORTED[name]
-            if any(element in (None, child.name) for child in document.children):
-                self._report(name, reason)
+    async def _is_in_use(self, name: str, element: str | None) -> bool:
+        """Return True if a setting that is not skipped has this element, or any if that is None."""
+        if self._skips(name):
+            return False
+        try:
+            document = xml.Element(await self._fetch_tree(name))
+        except SourceError as error:
+            self._report_unreadable(name, error)
+            return False
+        return any(element in (None, child.name) for child in document.children)
 
 
 def _means_not_configured(error: SourceError, subresource: str) -> bool:

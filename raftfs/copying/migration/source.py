@@ -5,6 +5,7 @@ limit an import to 300 objects per second, and it hides MinIO's extensions and t
 """
 
 import asyncio
+import logging
 import os
 from collections.abc import AsyncGenerator, Mapping
 from pathlib import Path
@@ -18,17 +19,20 @@ from yarl import URL
 from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.net import tls
+from raftfs.common.outgoing.proxies import proxy_for
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeConnector, new_session, read_body
 from raftfs.common.redaction import redact
 from raftfs.interfaces.s3.auth.signature_v4 import sign_request
 
+log = logging.getLogger(__name__)
+
 IMPORT_ATTEMPTS: Final = 8  # at one request; the delays between them add up to about 20 s
-IMPORT_RETRY_DELAY_S_MIN: Final = 0.25
-IMPORT_RETRY_DELAY_S_MAX: Final = 8.0
 IMPORT_STALL_S: Final = 60.0  # an attempt that receives nothing for this long is aborted
 IMPORT_FAILURES_IN_A_ROW_MAX: Final = 100  # requests that fail all their attempts before the source counts as down
 
-_TRANSIENT_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
+_RETRY_DELAYS: Final = Backoff(min_s=0.25, max_s=8.0)
+_TRANSIENT_STATUSES: Final = frozenset({200, 408, 429, 500, 502, 503, 504})  # 200: it failed after its headers
+_TRANSIENT_CODES: Final = frozenset({"RequestTimeout", "OperationAborted", "SlowDown", "InternalError"})
 _CREDENTIAL_CODES: Final = frozenset(
     {"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "RequestTimeTooSkewed"}
 )
@@ -44,7 +48,11 @@ class SourceError(Exception):
 
     @property
     def is_denied(self) -> bool:
-        return self.status in (401, 403)
+        return self.status in (401, 403) and self.code != "InvalidObjectState"  # that object is archived
+
+    @property
+    def is_transient(self) -> bool:
+        return self.status in _TRANSIENT_STATUSES or self.code in _TRANSIENT_CODES
 
     @property
     def is_not_implemented(self) -> bool:
@@ -72,7 +80,7 @@ class S3Source:
     The credentials and the region default to ``AWS_ACCESS_KEY_ID``, ``AWS_SECRET_ACCESS_KEY``, ``AWS_SESSION_TOKEN``
     and ``AWS_REGION``. ``ca`` is a PEM file with the CA of the store's certificate. A request is retried if it makes no
     progress for ``timeout_s``, or fails for a transient reason, up to ``attempts`` in total. Only GET and HEAD
-    requests are sent, and only to ``url``. Raises ConfigError.
+    requests are sent, and only to ``url``, through the proxy that the environment names. Raises ConfigError.
     """
 
     def __init__(
@@ -91,7 +99,7 @@ class S3Source:
         session_token = redact(session_token)
         origin = _parse_origin(url)
         self.url = str(origin)
-        self._host = self.url.partition("://")[2]
+        self._proxy = proxy_for(origin)
         if access_key is None and secret is None:
             access_key = os.environ.get("AWS_ACCESS_KEY_ID")
             secret = redact(os.environ.get("AWS_SECRET_ACCESS_KEY"))
@@ -120,7 +128,8 @@ class S3Source:
 
     async def __aenter__(self) -> Self:
         connector = NodeConnector(ssl=self._tls or True, limit=0)
-        self._session = new_session(connector, IMPORT_STALL_S, headers={"Accept-Encoding": "identity"})
+        headers = {"Accept-Encoding": "identity"}
+        self._session = new_session(connector, IMPORT_STALL_S, headers=headers, proxy=self._proxy)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -135,11 +144,11 @@ class S3Source:
         while True:
             try:
                 async with await self._send(method, path, query, headers or {}) as response:
-                    body = await read_body(response, limits.IMPORT_RESPONSE_BYTES_MAX, errors.BadAnswer)
-                    return SourceResponse(response.headers, body)
+                    is_data = "ETag" in response.headers and query.keys() <= {"versionId"}
+                    return SourceResponse(response.headers, await _read(response, is_data=is_data))
             except (SourceError, *ATTEMPT_ERRORS) as error:
                 failures += 1
-                await self._wait_or_raise(error, failures)
+                await self._wait_or_raise(path, error, failures)
 
     async def stream(
         self, path: str, query: Mapping[str, str], etag: str, size: int, offset: int = 0
@@ -152,6 +161,8 @@ class S3Source:
                 headers["range"] = f"bytes={offset}-"
             try:
                 async with await self._send("GET", path, query, headers) as response:
+                    if etag and "ETag" not in response.headers:
+                        await _read(response, is_data=False)
                     is_same = response.headers.get("ETag", "").strip('"') == etag
                     if not is_same or response.content_length not in (None, size - offset):
                         raise SourceError(412, "PreconditionFailed", "the ETag or the size has changed")
@@ -165,14 +176,14 @@ class S3Source:
                     raise aiohttp.ClientPayloadError("the response ended early")
             except (SourceError, *ATTEMPT_ERRORS) as error:
                 failures += 1
-                await self._wait_or_raise(error, failures)
+                await self._wait_or_raise(path, error, failures)
 
     async def _send(
         self, method: str, path: str, query: Mapping[str, str], headers: Mapping[str, str], *, finds_region: bool = True
     ) -> aiohttp.ClientResponse:
         if self._session is None:
             raise errors.ConfigError("an S3Source must be opened with `async with` first")
-        signed = {**headers, "host": self._host}
+        signed = {**headers, "host": self.url.partition("://")[2]}
         if self._session_token:
             signed["x-amz-security-token"] = self._session_token
         region = self._region
@@ -199,16 +210,20 @@ class S3Source:
             message = f"the bucket is at another address; use the endpoint of its region ({expected})"
         raise SourceError(response.status, fields.get("Code", ""), message)
 
-    async def _wait_or_raise(self, error: BaseException, failures: int) -> None:
+    async def _wait_or_raise(self, path: str, error: BaseException, failures: int) -> None:
         if isinstance(error, SourceError) and error.code in _CREDENTIAL_CODES:
             advice = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and this machine's clock"
             raise SourceUnauthorized(f"{self.url} rejects the credentials ({error}); {advice}") from None
-        if isinstance(error, SourceError) and error.status not in _TRANSIENT_STATUSES:
+        if isinstance(error, SourceError) and not error.is_transient:
             raise error
+        reason = tls.explain(error) or str(error) or "the request timed out"
+        if isinstance(error, aiohttp.ClientHttpProxyError):  # its text can include the proxy's password
+            reason = f"the proxy responds with status {error.status}"
         # If the source has never responded, its address is more likely wrong than briefly down.
         if self._has_responded and failures < self._attempts:
-            backoff = Backoff(IMPORT_RETRY_DELAY_S_MIN, IMPORT_RETRY_DELAY_S_MAX)
-            await asyncio.sleep(backoff.delay_at(failures - 1))
+            delay_s = _RETRY_DELAYS.delay_at(failures - 1)
+            log.warning("the request for %r failed (%r); retrying in %g s", path, reason, delay_s)
+            await asyncio.sleep(delay_s)
             return
         # An object that the source cannot read must not prevent the import of the others.
         self._failures_in_a_row += 1
@@ -217,7 +232,6 @@ class S3Source:
                 raise error
             if isinstance(error, aiohttp.ClientPayloadError):
                 raise SourceError(500, "IncompleteBody", "the response ends early") from None
-        reason = tls.explain(error) or str(error) or "the request timed out"
         if self._has_responded:
             advice = "run the import again when it is back"
         elif tls.is_expiry(error):
@@ -225,7 +239,7 @@ class S3Source:
         elif isinstance(error, aiohttp.ClientConnectorCertificateError):
             advice = "pass its CA with --source-ca"
         else:
-            advice = "check the URL"
+            advice = "check the URL" if self._proxy is None else f"check the URL and the proxy {self._proxy.host}"
         raise SourceUnavailable(f"cannot read from the source {self.url}: {reason}; {advice}") from None
 
 
@@ -242,8 +256,18 @@ def _parse_origin(text: str) -> URL:
     return url.origin()
 
 
+async def _read(response: aiohttp.ClientResponse, *, is_data: bool) -> bytes:
+    """Return the body. Raises SourceError if that is an error document, unless it can be an object's data."""
+    body = await read_body(response, limits.IMPORT_RESPONSE_BYTES_MAX, errors.BadAnswer)
+    if not is_data and b"<Error" in body and (fields := _parse_error(body)):
+        raise SourceError(response.status, fields.get("Code", ""), fields.get("Message", ""))
+    return body
+
+
 def _parse_error(body: bytes) -> dict[str, str]:
     try:
-        return {child.tag.rpartition("}")[2]: child.text or "" for child in ElementTree.fromstring(body)}
+        document = ElementTree.fromstring(body.lstrip())  # S3 sends spaces to keep a connection alive
     except ElementTree.ParseError:  # a HEAD request, or a proxy's error page
         return {}
+    is_error = document.tag.rpartition("}")[2] == "Error"
+    return {child.tag.rpartition("}")[2]: child.text or "" for child in document if is_error}

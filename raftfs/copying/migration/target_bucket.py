@@ -126,7 +126,9 @@ class TargetBucket:
             return None
         if self._run.mode == "verify":
             return None
-        if not self._run.overwrites and await self._has_objects():
+        async with aclosing(export_versions(self._client, self._path, all_files=True)) as histories:
+            has_objects = await anext(histories, None) is not None
+        if has_objects and not self._run.overwrites:
             origin = "were not imported" if receipt is None else "were imported from another URL"
             return f"it exists in raftfs with objects that {origin}; --overwrite imports into it anyway"
         await self._write_directory(entry.created_ms, without_reserved_keys(entry.metadata))
@@ -143,10 +145,6 @@ class TargetBucket:
             self._exists = True
             await self._write_directory(created.created_ms, {})
         return None
-
-    async def _has_objects(self) -> bool:
-        async with aclosing(export_versions(self._client, self._path, all_files=True)) as histories:
-            return await anext(histories, None) is not None
 
     async def _write_directory(self, local_created_ms: int, metadata: dict[str, str]) -> None:
         if self._run.mode != "import":
@@ -170,7 +168,8 @@ class TargetBucket:
         for name in filter(self._source.settings.__contains__, names):
             wanted = self._source.settings[name]
             present_digest = _digest(present.get(name))
-            if name == "policy" and present_digest != _digest(wanted) and self._lacks_block_for_policy:
+            lacks_block = self._source.is_policy_suspended and "public-access-block" not in self._matching
+            if name == "policy" and wanted is not None and present_digest != _digest(wanted) and lacks_block:
                 self._report(name, _BLOCK_MISSING)
                 wanted = None
             if present_digest != _digest(wanted):
@@ -180,7 +179,7 @@ class TargetBucket:
                 if not self._may_replace and present_digest != digests.get(name, _digest(None)):
                     self._report(name, f"{CHANGED_IN_TARGET}, and --skip accepts the difference")
                     continue
-                if self._run.mode == "import" and not await self._write_setting(name, wanted, present):
+                if not await self._write_setting(name, wanted, present):
                     is_complete = False
                     continue
             self._matching.add(name)
@@ -192,11 +191,6 @@ class TargetBucket:
             self._receipt.settings = digests
             await self._client.set_metadata(self._path, self._encode_receipt())
         return is_complete
-
-    @property
-    def _lacks_block_for_policy(self) -> bool:
-        has_suspended_policy = self._source.is_policy_suspended and self._source.settings["policy"] is not None
-        return has_suspended_policy and "public-access-block" not in self._matching
 
     async def _read_settings(self) -> dict[str, Any]:
         """Return the settings in the form of ``SourceBucket.settings``."""
@@ -219,6 +213,13 @@ class TargetBucket:
     async def _write_setting(self, name: str, wanted: Any, present: dict[str, Any]) -> bool:
         if wanted is None and name in ("versioning", "object-lock"):
             self._report(name, "it is enabled in raftfs, which cannot be undone")
+            return True
+        if name == "object-lock":
+            days = (wanted["days"] or 0) + 365 * (wanted["years"] or 0)
+            if reason := self._run.why_not_retained(days):
+                self._report(name, reason)
+                return False
+        if self._run.mode == "dry-run":
             return True
         changed = present | {name: wanted}
         section, old = self._record(name, present)

@@ -16,6 +16,7 @@ from raftfs.common import permissions, policy_rules
 from raftfs.copying.migration import target_bucket
 from raftfs.copying.migration.iam_export import IamExport, SourceAccount, SourceUser, read_export
 from raftfs.copying.migration.imported_keys import ImportedKeys
+from raftfs.copying.migration.policy import as_list
 from raftfs.copying.migration.report import MISSING_IN_TARGET, ImportRun
 from raftfs.copying.migration.source import SourceError
 from raftfs.models import Grant
@@ -97,11 +98,10 @@ class _UserImport:
         if name in _UNUSED_BUILT_INS and not any(name in self._export.policies_of(user) for user in self._export.users):
             return
         try:
-            rules = translate_policy(document)
+            rules = self._translate(f"policy {name}", document)
         except (MalformedPolicy, UnsupportedPolicy) as error:
             self._report("policy", name, f"it is left out: {error}")
             return
-        self._warn(f"policy {name}", rules)
         is_same = present is not None and _has_rules(present, rules)
         change = partial(self._client.admin.policies.set, name, document)
         if is_same or await self._write("policy", name, change, exists=present is not None):
@@ -130,8 +130,8 @@ class _UserImport:
         for name in export.policies_of(user):
             reason = ""
             if name in self._policies:
-                grants = policy_rules.user_grants(user, self._policies[name].grants, denials=[])
-                if name in attached or not (foreign := self._reaches_foreign_path(grants)):
+                granted = policy_rules.user_grants(user, self._policies[name].grants, denials=[])
+                if name in attached or not (foreign := self._reaches_foreign_path(granted)):
                     selected.append(name)
                     continue
                 reason = f": {foreign}"
@@ -141,15 +141,12 @@ class _UserImport:
                 )
                 return []
             self._report("user", user, f"its policy {name} is left out{reason}")
-        if conflict := self._find_conflict(user, selected):
+        grants = [grant for name in selected for grant in self._policies[name].grants]
+        denials = [denial for name in selected for denial in self._policies[name].denials]
+        if conflict := policy_rules.find_conflict(user, grants, denials):
             self._report("user", user, f"it gets no policies, because they cannot be combined: {conflict}")
             return []
         return selected
-
-    def _find_conflict(self, user: str, names: Sequence[str]) -> str | None:
-        grants = [grant for name in names for grant in self._policies[name].grants]
-        denials = [denial for name in names for denial in self._policies[name].denials]
-        return policy_rules.find_conflict(user, grants, denials)
 
     async def _import_account(self, name: str, account: SourceAccount, present: ServiceAccount | None) -> None:
         if _has_expired(account):
@@ -159,8 +156,10 @@ class _UserImport:
             return
         expiry_s = _expiry_s(account)
         policy = None if account.session_policy is None else json.dumps(account.session_policy)
+        grants = None
         try:
-            grants = None if policy is None else self._restriction(name, policy, account.parent)
+            if policy is not None:
+                grants = self._translate(f"service account {name}", policy).grants_for(account.parent)
         except (MalformedPolicy, UnsupportedPolicy) as error:
             self._report("service account", name, f"it is left out: {error}")
             return
@@ -188,14 +187,11 @@ class _UserImport:
 
         await self._write_key("service account", name, account, replace, exists=present is not None)
 
-    def _restriction(self, name: str, document: str, parent: str) -> list[Grant]:
+    def _translate(self, subject: str, document: str) -> Translation:
         rules = translate_policy(document)
-        self._warn(f"service account {name}", rules)
-        return rules.grants_for(parent)
-
-    def _warn(self, subject: str, rules: Translation) -> None:
         for warning in rules.warnings:
             self._run.add_note(f"Warning about the {subject}: {warning}.")
+        return rules
 
     def _why_left_out(self, account: SourceAccount, grants: list[Grant] | None) -> str | None:
         parent = account.parent
@@ -292,9 +288,7 @@ def _are_equivalent(first: Sequence[Grant], second: Sequence[Grant]) -> bool:
 
 
 def _may_deny(document: dict[str, Any]) -> bool:
-    statements = document.get("Statement") or []
-    if not isinstance(statements, list):
-        statements = [statements]
+    statements = as_list(document.get("Statement") or [])
     return any(not isinstance(statement, dict) or statement.get("Effect") != "Allow" for statement in statements)
 
 

@@ -50,6 +50,38 @@ async def test_transient_failures_are_retried() -> None:
         assert (await source.request("GET", "/bucket/key", {})).body == b"done"
 
 
+@pytest.mark.parametrize(
+    ("status", "code"), [(400, "RequestTimeout"), (409, "OperationAborted"), (200, "InternalError")]
+)
+async def test_errors_are_retried_and_logged(status: int, code: str, caplog: pytest.LogCaptureFixture) -> None:
+    failure = respond(f" \n<?xml version='1.0'?><Error><Code>{code}</Code></Error>", status)
+    async with ScriptedServer([failure, respond("done")]) as server, source_at(server.url) as source:
+        assert (await source.request("GET", "/bucket", {"versioning": ""})).body == b"done"
+        server.play(failure, content(DATA, etag='"e"'))
+        assert b"".join([piece async for piece in source.stream("/bucket/key", {}, "e", len(DATA))]) == DATA
+    assert [code in message for message in caplog.messages if "retrying" in message] == [True, True]
+
+
+async def test_object_may_contain_an_error_document() -> None:
+    document = b"<Error><Code>InternalError</Code></Error>"
+    async with ScriptedServer([content(document, etag='"e"')]) as server, source_at(server.url) as source:
+        assert (await source.request("GET", "/bucket/key", {"versionId": "1"})).body == document
+
+
+async def test_requests_use_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    (closed_port,) = free_ports(1)
+    async with ScriptedServer([respond("done"), respond("", 407)]) as proxy:
+        for name in ("http_proxy", "https_proxy"):
+            monkeypatch.setenv(name, proxy.url.replace("//", "//ann:hush@"))
+        monkeypatch.setenv("no_proxy", "")
+        async with source_at(f"http://127.0.0.1:{closed_port}") as source:
+            assert (await source.request("GET", "/bucket/key", {})).body == b"done"
+        async with source_at(f"https://127.0.0.1:{closed_port}") as source:
+            with pytest.raises(errors.Unavailable, match="the proxy responds with status 407") as caught:
+                await list_buckets(source)
+    assert "hush" not in str(caught.value)
+
+
 async def test_interrupted_download_continues_at_its_offset() -> None:
     steps = [content(DATA, etag='"e"', cut=1000), content(DATA, etag='"e"')]
     async with ScriptedServer(steps) as server, source_at(server.url) as source:

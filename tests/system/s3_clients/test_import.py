@@ -139,16 +139,47 @@ def test_dry_run_lists_what_is_left_out(migration: Migration, fs: Client) -> Non
 
     rehearsed = migration.run(dry_run=True)
     expected = migration.differences
-    assert set(expected) == {"with-data/", "many-keys", "long-type", "(encryption)"}
+    assert set(expected) == {"with-data/", "many-keys", "long-type", "encrypted"}
     assert not fs.exists(f"/{migration.bucket}")
 
-    assert changes(migration.run()) == changes(rehearsed) == (2, 0, 0)
+    assert changes(migration.run()) == changes(rehearsed) == (1, 0, 0)
     assert migration.differences == expected
-    assert migration.keys_in_raftfs() == ["encrypted", "good"]
-    assert migration.read("encrypted") == b"data"
+    assert migration.keys_in_raftfs() == ["good"]
     for options in ({}, {"verify": True}):
         migration.run(**options)
         assert migration.differences.keys() == expected.keys()
+
+
+def test_encrypted_bucket_is_stored_only_on_request(migration: Migration, fs: Client) -> None:
+    migration.create()
+    rules = [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]
+    migration.old.put_bucket_encryption(Bucket=migration.bucket, ServerSideEncryptionConfiguration={"Rules": rules})
+    migration.put("record")
+    for options in ({"dry_run": True}, {}):
+        migration.run(**options)
+        assert migration.differences.keys() == {"(encryption)"}
+        assert not fs.exists(f"/{migration.bucket}")
+    migration.run(skip=["encryption"])
+    assert (migration.differences, migration.read("record")) == ({}, b"data")
+
+
+def test_dry_run_finds_what_the_cluster_rejects(migration: Migration, fs: Client) -> None:
+    migration.create(object_lock=True)
+    migration.run()
+    fs.write(f"/{migration.bucket}/file", b"")
+    fs.write(f"/{migration.bucket}/directory/file", b"", parents=True)
+    for key in ("file/child", "directory", "good"):
+        migration.put(key)
+    migration.put("locked", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=in_days(20))
+    fs.admin.cluster.set_settings({"retention_days_max": 10})
+    try:
+        rehearsed = migration.run(dry_run=True)
+        expected = migration.differences
+        assert changes(migration.run()) == changes(rehearsed) == (1, 0, 0)
+    finally:
+        fs.admin.cluster.set_settings({"retention_days_max": limits.RETENTION_DAYS_MAX})
+    assert migration.differences == expected
+    assert {name.partition("?")[0] for name in expected} >= {"file/child", "directory", "locked"}
 
 
 def test_keys_that_minio_hides(migration: Migration, minio: Minio) -> None:
@@ -633,8 +664,10 @@ def test_command(migration: Migration, cluster: LocalCluster, fs: Client, tmp_pa
 
     migration.delete("bad\x1b[2J/")
     assert attempt("--verify")[0] == 1
-    code, text = attempt(RAFTFS_TOKEN=fs.admin.tokens.create("import-writer", ["writer:/"]))
-    assert (code, "requires admin:/" in text) == (7, True)
+    writer = fs.admin.tokens.create("import-writer", ["writer:/"])
+    for options in (["--dry-run"], []):
+        code, text = attempt(*options, RAFTFS_TOKEN=writer)
+        assert (code, "requires admin:/" in text) == (7, True)
     code, text = attempt(AWS_SECRET_ACCESS_KEY="wrong")
     assert (code, "AWS_SECRET_ACCESS_KEY" in text, "raftfs login" in text) == (7, True, False)
     code, text = attempt("--json")

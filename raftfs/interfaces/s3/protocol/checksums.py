@@ -3,6 +3,7 @@
 import base64
 import binascii
 import hashlib
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
@@ -72,6 +73,35 @@ def parse_algorithm(name: str) -> str:
 
 def new_hasher(algorithm: str) -> Hasher:
     return _HASHERS[algorithm]()
+
+
+class _CompositeHasher:
+    """Computes the checksum of the parts' checksums from an object's data. With MD5, that is a multipart ETag."""
+
+    def __init__(self, algorithm: str, part_sizes: Sequence[int]) -> None:
+        self._algorithm = algorithm
+        self._missing_bytes = deque(part_sizes)
+        self._part = new_hasher(algorithm)
+        self._whole = new_hasher(algorithm)
+
+    def update(self, data: bytes) -> None:
+        while self._missing_bytes and len(data) >= self._missing_bytes[0]:
+            end = self._missing_bytes.popleft()
+            self._part.update(data[:end])
+            self._whole.update(self._part.digest())
+            self._part = new_hasher(self._algorithm)
+            data = data[end:]
+        if self._missing_bytes:
+            self._missing_bytes[0] -= len(data)
+            self._part.update(data)
+
+    def digest(self) -> bytes:
+        return self._whole.digest()
+
+
+def new_object_hasher(algorithm: str, part_sizes: Sequence[int]) -> Hasher:
+    """Return a hasher for the composite checksum of these parts or, if there are none, for that of the data."""
+    return _CompositeHasher(algorithm, part_sizes) if part_sizes else new_hasher(algorithm)
 
 
 def is_checksum_header(header: str) -> bool:
