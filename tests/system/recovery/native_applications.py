@@ -67,8 +67,8 @@ class MountUser:
             with (home / "log").open("a") as log:
                 log.write("second\n")
 
-    def record(self, responses: Responses, url: str) -> None:
-        with self._mounted(url) as home:
+    def record(self, responses: Responses, url: str, token_file: Path | None = None) -> None:
+        with self._mounted(url, token_file) as home:
             for path in home.rglob("*"):
                 responses.add(f"mount {path.relative_to(home)}", _describe_file(path))
 
@@ -79,9 +79,9 @@ class MountUser:
             assert (home / "log").read_text() == "first\nsecond\nafterwards\n"
 
     @contextmanager
-    def _mounted(self, url: str) -> Iterator[Path]:
+    def _mounted(self, url: str, token_file: Path | None = None) -> Iterator[Path]:
         directory = Path(tempfile.mkdtemp(dir=self._scratch), "home")
-        mount = MountProcess(directory, f"{url}:/home", "--token", f"@{self._token_file}")
+        mount = MountProcess(directory, f"{url}:/home", "--token", f"@{token_file or self._token_file}")
         try:
             yield directory
         finally:
@@ -177,7 +177,7 @@ class Team:
         admin.snapshots.create(f"quarter-{number}", expires_s=30 * _DAY_S, locked=number == 1)
         admin.remove("/team/temporary")
 
-    def record(self, responses: Responses, url: str) -> None:
+    def record(self, responses: Responses, url: str, token_file: Path | None = None) -> None:
         def get(name: str, target: str, authorization: str = "") -> Any:
             headers = {"Authorization": authorization, WANTS_AUTHORS: "true"} if authorization else {}
             response = send(url, "GET", target, headers=headers)
@@ -188,7 +188,7 @@ class Team:
             responses.add(f"API {name}", {"status": response.status, "headers": response.headers, "body": body})
             return body
 
-        auditor = f"Bearer {self._tokens['auditor']}"
+        auditor = f"Bearer {token_file.read_text().strip() if token_file else self._tokens['auditor']}"
         configuration = {route: get(route, f"/v1/{route}", auditor) for route in _CONFIGURATION_ROUTES}
         for name, token in self._tokens.items():
             get(f"whoami as {name}", "/v1/whoami", f"Bearer {token}")
@@ -204,7 +204,7 @@ class Team:
             get(f"tree {directory}", f"/v1/dirs{directory}?recursive=true", auditor)
         for path in ("/team/wiki/page-1", "/team/wiki/page-2", "/documents/contract-1"):
             history = get(f"history {path}", f"/v1/history{path}", auditor)
-            for age, version in enumerate(history["versions"]):
+            for age, version in enumerate(history.get("versions", ()) if isinstance(history, dict) else ()):
                 get(f"version {age} of {path}", f"/v1/files{path}?revision={version['at']}", auditor)
         for snapshot in configuration["snapshots"]["snapshots"]:
             query = f"revision={snapshot['revision']}"

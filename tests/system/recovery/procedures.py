@@ -8,6 +8,7 @@ from pathlib import Path
 
 from raftfs import LocalCluster
 from tests.system.recovery import programs
+from tests.system.recovery.s3_applications import AccessKey
 from tests.system.recovery.sites import MINIO_KEY
 
 
@@ -85,15 +86,20 @@ class Operator:
         """Without a source to fail back to, the snapshot that the promotion has created is not needed."""
         return self._command("replicate", "stop", *_to(standby))
 
-    def import_buckets(self, minio_url: str, target: LocalCluster, *options: str) -> Command:
-        command = self._command("import", minio_url, *options, *_connection(target))
+    def copy_to_bucket(self, source: LocalCluster, minio_url: str, bucket: str) -> Command:
+        origin = ["--from", source.url, "--token", f"@{source.token}"]
+        command = self._command("replicate", "run", *origin, "--to", f"s3://{bucket}", "--once")
         return replace(command, variables=MINIO_KEY.environment(minio_url))
 
-    def create_minio_key(self, target: LocalCluster) -> Command:
+    def import_buckets(self, url: str, target: LocalCluster, *options: str, key: AccessKey = MINIO_KEY) -> Command:
+        command = self._command("import", url, *options, *_connection(target))
+        return replace(command, variables=key.environment(url))
+
+    def create_key(self, target: LocalCluster, key: AccessKey = MINIO_KEY) -> Command:
         """S3 cannot export keys, so the operator creates the applications' key with the secret that it had."""
         options = ["--s3", "--secret-env", "SECRET", *_connection(target)]
-        command = self._command("token", "create", MINIO_KEY.id, "admin:/", *options)
-        return replace(command, variables={"SECRET": MINIO_KEY.secret})
+        command = self._command("token", "create", key.id, "admin:/", *options)
+        return replace(command, variables={"SECRET": key.secret})
 
     def _command(self, *arguments: str | Path) -> Command:
         return Command(self._home, {}, tuple(map(str, arguments)))

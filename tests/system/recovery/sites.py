@@ -52,11 +52,13 @@ class RaftfsSite:
             user.second_round()
         self.lease_holder.work(self.cluster.url)
 
-    def record(self, cluster: LocalCluster) -> Responses:
+    def record(self, cluster: LocalCluster, *, as_root: bool = False) -> Responses:
+        """``as_root``: read the files and the configuration with the root token, as a copy may lack the others."""
+        token_file = cluster.token if as_root else None
         responses = Responses()
         record_s3(responses, cluster.url_of("s3"), self.owner)
-        self.team.record(responses, cluster.url)
-        self.mount.record(responses, cluster.url)
+        self.team.record(responses, cluster.url, token_file)
+        self.mount.record(responses, cluster.url, token_file)
         return responses
 
     def check_continues(self, cluster: LocalCluster) -> None:

@@ -78,7 +78,7 @@ def test_applications_continue_after_an_import_from_minio(tmp_path: Path, operat
             operator.import_buckets(site.url, cluster, "--verify").run()
             recorded = site.record(site.url)
 
-        operator.create_minio_key(cluster).run()
+        operator.create_key(cluster).run()
         operator.resume_rules(cluster).run()
         url = cluster.url_of("s3")
         recorded.assert_same(site.record(url), AFTER_IMPORT)

@@ -200,6 +200,6 @@ def test_interrupted_import(minio: Source, target: LocalCluster, operator: Opera
     assert verify.attempt().returncode == 1
     operator.import_buckets(minio.site.url, target).run()
     verify.run()
-    operator.create_minio_key(target).run()
+    operator.create_key(target).run()
     operator.resume_rules(target).run()
     minio.recorded.assert_same(minio.site.record(target.url_of("s3")), AFTER_IMPORT)

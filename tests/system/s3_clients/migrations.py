@@ -38,6 +38,7 @@ class Migration:
         self.new = new
         self.bucket = bucket
         self.key = (servers.KEY, servers.SECRET)
+        self.skipped: list[str] = []
         self.differences: dict[str, str] = {}
 
     def create(self, *, versioning: bool = False, object_lock: bool = False) -> None:
@@ -56,7 +57,7 @@ class Migration:
 
     def run(self, **options: Any) -> ImportReport:
         self.differences = {}
-        return asyncio.run(self._run(options))
+        return asyncio.run(self._run({"skip": self.skipped, **options}))
 
     async def _run(self, options: dict[str, Any]) -> ImportReport:
         source = S3Source(self.url, access_key=self.key[0], secret=self.key[1], attempts=2)
@@ -78,6 +79,22 @@ class Migration:
 
     def read(self, key: str) -> bytes:
         return self.new.get_object(Bucket=self.bucket, Key=key)["Body"].read()
+
+    def assert_same_reads(self, versions: list[dict[str, str]]) -> None:
+        fields = ("ETag", "LastModified", "CacheControl", "Metadata", "TagCount", "ObjectLockRetainUntilDate")
+        for version in versions:
+            old = self.old.get_object(**version)
+            new = self.new.get_object(**version)
+            assert new["Body"].read() == old["Body"].read(), version
+            assert {name: new.get(name) for name in fields} == {name: old.get(name) for name in fields}, version
+
+    def assert_settled(self) -> None:
+        """Check that the last run, a verification and another run find no difference."""
+        assert self.differences == {}
+        self.run(verify=True)
+        assert self.differences == {}
+        assert changes(self.run(delete=True)) == (0, 0, 0)
+        assert self.differences == {}
 
     def assert_complete(self) -> None:
         """Check that the last run has left nothing different, and that another one would have nothing to do."""

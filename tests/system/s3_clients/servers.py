@@ -56,6 +56,10 @@ def seaweedfs(directory: Path, port: int) -> list[str | Path]:
     ]
 
 
+def moto(directory: Path, port: int) -> list[str | Path]:
+    return [CLIENTS_DIR / "moto/bin/moto_server", "--host", "127.0.0.1", "--port", str(port)]
+
+
 def garage(directory: Path, port: int) -> list[str | Path]:
     """Garage chooses its keys itself, so it does not have ``KEY``."""
     (rpc_port,) = free_ports(1)
@@ -124,6 +128,7 @@ def running(
     environment = {
         "HOME": str(directory),
         "PATH": os.environ["PATH"],
+        "AWS_EC2_METADATA_DISABLED": "true",
         "MINIO_ROOT_USER": KEY,
         "MINIO_ROOT_PASSWORD": secret,
         "MINIO_UPDATE": "off",
