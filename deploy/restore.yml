@@ -18,7 +18,8 @@
 #   ansible-playbook -i inventories/example-3 restore.yml -e raftfs_restore_rehearse=true
 #
 # -e raftfs_restore_backup=NAME restores this backup instead of the newest one.
-# -e raftfs_restore_identity=/path/to/backup.key also restores tokens, S3 keys, share links and bindings.
+# -e raftfs_restore_identity=/path/to/backup_secrets.key decrypts the tokens, S3 keys, share links and bindings. Without
+# it, a restore of everything fails after it has restored the rest. Repeat it with the key.
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml

@@ -1,4 +1,4 @@
-"""Manages the controller's directory of secrets: the CA, certificates and tokens.
+"""Manages the controller's directory of secrets: the CA, certificates, tokens, and the key for backups.
 
 Must never happen: a host's CA or token is overwritten because this controller lacks it or has an older one. A secret on
 a host may differ from the controller's only if the file ``retired`` lists it, or if the administrator names it.
@@ -48,6 +48,8 @@ NEXT_CA = "next/ca.crt"
 PREVIOUS_CA = "previous/ca.crt"
 RETIRED = "retired"
 REGISTERED = "registered"
+BACKUP_KEY = "backup_secrets.key"
+BACKUP_RECIPIENTS = "backup_secrets.pub"
 GATEWAYS = ("s3", "webdav")
 SERVERS = ("node", "frontend", *GATEWAYS)
 CLIENTS = ("backup", "replicator", "mount")
@@ -310,6 +312,27 @@ class Issuer:
                 if not is_variable and not self._directory.read(name):
                     self._create([name], ["token", "generate", name])
                     self.unused.append(name)
+        self._provide_backup_recipients()
+
+    def _provide_backup_recipients(self) -> None:
+        """The nodes keep the keys that they have, or backups would silently need another one. The exception is when
+        all secrets were lost."""
+        directory = self._directory
+        nodes = [host for host in self._given["hosts"] if host["needs_backup_key"]]
+        if not nodes or directory.read(BACKUP_RECIPIENTS):
+            return
+        recipients = sorted({one for host in nodes for one in host["backup_recipients"]})
+        if "all" in self._given["replace"] or not recipients:
+            if not directory.read(BACKUP_KEY):
+                self._create([BACKUP_KEY], ["backup", "keygen", BACKUP_KEY])
+            recipients = re.findall(r"# public key: (\w+)", directory.read(BACKUP_KEY))
+            Display().warning(
+                f"Keep a copy of {directory.path / BACKUP_KEY} in a safe place away from this site. Without it, the "
+                "tokens and S3 keys in backups cannot be restored."
+            )
+        self.written.append(BACKUP_RECIPIENTS)
+        if not self._check_mode:
+            directory.extend(BACKUP_RECIPIENTS, recipients)
 
     def replace(self, service: Service) -> None:
         """Give a service another credential. Certificates are authorized by name, so a new key is not enough."""

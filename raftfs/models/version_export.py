@@ -13,10 +13,12 @@ class ExportedVersion(_Response):
     - ``position``: orders the entries of a path. A newer one has a higher position.
     - ``contents_revision``: the same for all entries of one version, which has one for each change of its metadata.
     - ``version_id``: the ID that S3 shows, if the bucket has versioning.
+    - ``stored_id``: otherwise, the ID that a noncurrent version has nevertheless, such as after its bucket was renamed.
     - ``is_hidden``: S3 does not list the entry. Unless it has an ID other than "null", it hides older "null" versions.
       With the parameter ``positions``, it can also stand for an entry that is neither kept nor locked.
     - ``is_kept``: a history policy keeps the entry, or it was imported or tagged. Other noncurrent entries without a
       lock disappear when the history is pruned, which ``ChangedPaths`` does not report.
+    - ``is_former``: the hidden entry stands for a kept version that an earlier bucket has left under this name.
     - ``ended_ms``: when the version was replaced or deleted; null for the current version and for a marker.
     - ``at``: the revision to request in order to read the version.
 
@@ -30,7 +32,9 @@ class ExportedVersion(_Response):
     is_marker: bool = False
     is_hidden: bool = False
     is_kept: bool = False
+    is_former: bool = False
     version_id: str | None = None
+    stored_id: str | None = None
     contents_revision: int = 0
     at: StoreRevision = StoreRevision(0)
     created_ms: int | None = None

@@ -35,6 +35,7 @@ class Deployment:
         self.has_certificate = kind in self.plugin["CLIENTS"]
         self.host = {"name": "h", "names": ["h"], "days": 365, "days_left_min": 30, "mount_grant": "writer:/team"}
         self.host |= {"installed": {}, "is_prometheus": kind == "prometheus", "prometheus_tokens": []}
+        self.host["needs_backup_key"] = False
         self.host["parts"] = [] if kind == "prometheus" else [{"file": kind, "name": self.name}]
         self.given = {"hosts": [self.host], "make": True, "has_members": True, "replace": [], "root_sha256": ""}
         self.given |= {"command": COMMAND, "step": "", "renew": False, "is_new_cluster": False}

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.common import encryption
 from raftfs.common.net import certificates
 from raftfs.common.net.tokens import read_or_create_token
 from tests.support.repository import ROOT
@@ -29,7 +30,7 @@ class Site:
         self.vault = VaultLib([("default", VaultSecret(b"password"))])
         self.directory = self.plugin["Directory"](pki, self.vault)
         self.host = {"name": "n1", "parts": [{"file": "node", "name": "n1"}], "names": [ADDRESS]}
-        self.host |= {"days": 365, "days_left_min": 30, "is_prometheus": False}
+        self.host |= {"days": 365, "days_left_min": 30, "is_prometheus": False, "needs_backup_key": False}
         self.given = {"hosts": [self.host], "make": True, "has_members": True, "replace": [], "root_sha256": ""}
         self.given |= {"command": Path(sys.executable).with_name("raftfs"), "ca_name": "CA", "step": "", "renew": False}
         certificates.make_ca(pki)
@@ -63,6 +64,25 @@ def test_missing_secret_is_replaced_only_by_name(site, name):
     (site.pki / name).unlink()
     assert f"{name} is missing, but is in use on n1" in site.problems(replace=["another.token"])
     assert site.problems(replace=[name]) == ""
+
+
+def test_backup_key_is_created_once_and_the_nodes_keep_theirs(site, capsys):
+    site.host |= {"needs_backup_key": True, "backup_recipients": []}
+    files = [site.pki / "backup_secrets.key", site.pki / "backup_secrets.pub"]
+    assert site.issue(check_mode=True) == site.issue() == [file.name for file in files]
+    assert "backup_secrets.key" in "".join(capsys.readouterr().err.split())
+    recipients = encryption.Identities(files[0]).recipients
+    assert files[1].read_text().split() == recipients
+    files[0].unlink()  # it is kept elsewhere
+    assert site.issue() == []
+
+    site.host["backup_recipients"] = recipients
+    files[1].unlink()
+    assert site.issue() == [files[1].name]
+    assert files[1].read_text().split() == recipients
+    files[1].unlink()
+    site.issue(replace=["all"])
+    assert files[1].read_text().split() == encryption.Identities(files[0]).recipients != recipients
 
 
 def test_run_without_members_creates_no_ca(site, tmp_path):

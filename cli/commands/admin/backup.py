@@ -2,10 +2,11 @@
 
 import dataclasses
 import sys
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, cast
 
 import typer
 
@@ -78,6 +79,7 @@ Identity = Annotated[
 OnlySecrets = Annotated[
     bool, typer.Option("--only-secrets", help="Add only what --identity decrypts; the cluster need not be empty.")
 ]
+NoSecrets = Annotated[bool, typer.Option("--no-secrets", help="Leave out the tokens, S3 keys, users and share links.")]
 NoHistory = Annotated[bool, typer.Option("--no-history", help="Leave out old versions, delete markers and snapshots.")]
 DeferReport = Annotated[
     Path | None,
@@ -122,6 +124,14 @@ def create(
             "backup_recipients.",
         ),
     ] = None,
+    no_secrets: NoSecrets = False,
+    no_former_versions: Annotated[
+        bool,
+        typer.Option(
+            "--no-former-versions",
+            help="Accept the lack of the versions that an earlier bucket has left beneath a new one of its name.",
+        ),
+    ] = False,
     full: Annotated[
         bool, typer.Option("--full", help="Compare all paths, not only the changed ones. Stored data is still reused.")
     ] = False,
@@ -132,8 +142,9 @@ def create(
     """Create a point-in-time backup of a running cluster.
 
     It has the files, their versions and locks, the snapshots and the configuration. Tokens, S3 keys and share links
-    are encrypted to a public key (see `raftfs backup keygen`), or left out if there is none. Exits with status 1 if
-    the backup lacks old versions or snapshots because the cluster cannot read them.
+    are encrypted to a public key (see `raftfs backup keygen`). If the backup lacks anything that you did not ask to
+    leave out, such as these secrets or unreadable versions, it stores the rest, names what is missing, and exits with
+    status 1.
 
     Backups to a directory are incremental and deduplicated: each one reads only the paths that have changed, and
     downloads only the data that the directory does not have yet. A .tar file holds one full backup. To resume an
@@ -146,6 +157,8 @@ def create(
         async def work(client: AsyncClient) -> Created:
             options: dict[str, Any] = {
                 "recipients": recipient or (),
+                "secrets": not no_secrets,
+                "former_versions": not no_former_versions,
                 "report": report,
                 "concurrency": jobs,
                 "defer_report": defer_report,
@@ -162,9 +175,24 @@ def create(
 
         with output.exit_on_broken_pipe():
             connection.wait_for_first_contact()
-            done = connection.run_with_client(work)
+            done = _run_until_finished(work)
     _print_backup_summary(done, to_stdout=target == STDIO)
-    if done.unreadable:
+    _exit_if_incomplete(done.missing, f"backup {done.backup.name}")
+
+
+def _run_until_finished[Result](work: Callable[[AsyncClient], Awaitable[Result]]) -> Result:
+    """Also return the result of an incomplete backup or restore, whose summary is printed all the same."""
+    try:
+        return connection.run_with_client(work)
+    except backup.Incomplete as error:
+        return cast("Result", error.result)
+
+
+def _exit_if_incomplete(missing: Sequence[str], what: str) -> None:
+    if missing:
+        output.say(f"error: {what} is incomplete")
+        for line in missing:
+            output.say(f"  {line}")
         raise typer.Exit(exit_codes.FAILURE)
 
 
@@ -221,7 +249,7 @@ def report_(
 def verify(source: BackupSource, json: output.Json = False) -> None:
     """Check backups for missing, corrupt or unexpected data. Does not need a cluster.
 
-    Reads all backup data. Exits with status 1 if it finds a problem.
+    Reads all backup data. Exits with status 1 if it finds a problem, or if the newest backup is incomplete.
     """
     try:
         opened = backup.open_source(source)
@@ -258,6 +286,7 @@ def restore(
     snapshot: Snapshot = None,
     identity: Identity = None,
     only_secrets: OnlySecrets = False,
+    no_secrets: NoSecrets = False,
     no_history: NoHistory = False,
     object_lock: WithObjectLock = None,
     backup: Name = None,
@@ -266,8 +295,9 @@ def restore(
 ) -> None:
     """Restore a backup to an empty cluster, or use --path to restore selected files to a cluster in use.
 
-    With admin:/, a restore to an empty cluster includes versions, snapshots and configuration, and with --identity also
-    the credentials. Lifecycle rules stay paused until `raftfs lifecycle resume`.
+    A restore to an empty cluster requires admin:/, and includes versions, snapshots, configuration and, with
+    --identity, the credentials. Lifecycle rules stay paused until `raftfs lifecycle resume`. If anything is missing
+    that you did not ask to leave out, it restores the rest, names what is missing, and exits with 1.
 
     So does --path for a bucket that the cluster lacks, also with --to under another name: it gets its versions, their
     IDs and its settings back. Of any other path, the current files are restored as new versions. A restore with --path
@@ -284,6 +314,8 @@ def restore(
         raise typer.BadParameter("--snapshot requires --path")
     if identity is not None and path:
         raise typer.BadParameter("--identity cannot be used with --path, which restores no secrets")
+    if identity is not None and no_secrets:
+        raise typer.BadParameter("--identity and --no-secrets are mutually exclusive")
     if only_secrets:
         if identity is None:
             raise typer.BadParameter("--only-secrets requires --identity")
@@ -303,7 +335,12 @@ def restore(
         async def work(client: AsyncClient) -> Restored:
             if not path:
                 return await backups.restore(
-                    client, opened, identity=identity, object_lock=object_lock is not False, **options
+                    client,
+                    opened,
+                    identity=identity,
+                    secrets=not no_secrets,
+                    object_lock=object_lock is not False,
+                    **options,
                 )
             existing: Existing = "refuse"
             if replace:
@@ -314,8 +351,9 @@ def restore(
                 client, opened, path, to=to, existing=existing, snapshot=snapshot, object_lock=object_lock, **options
             )
 
-        done = connection.run_with_client(work)
+        done = _run_until_finished(work)
     _print_restore_summary(done)
+    _exit_if_incomplete(done.missing, "the restore")
 
 
 def _print_restore_summary(done: Restored) -> None:

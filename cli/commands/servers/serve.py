@@ -15,7 +15,8 @@ lazy from raftfs.common.net.addresses import is_loopback
 
 def serve(
     dir: Annotated[
-        Path, typer.Option("--dir", help="Directory for the data and the root token, created if missing.")
+        Path,
+        typer.Option("--dir", help="Directory for the data, the root token and the backup key, created if missing."),
     ] = Path("raftfs-data"),
     listen: Annotated[
         str, typer.Option(metavar="HOST:PORT", help="Address of the HTTP API and the dashboard.")
@@ -66,6 +67,7 @@ def serve(
         from raftfs_cli.provisioning.environment import load_desired_state
 
         wanted, key_id = load_desired_state(apply)
+        from raftfs_cli.provisioning.backup_key import with_backup_key
         from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
 
     defaults = {"--workers": str(choose_worker_count(workers)), "--log-format": log_format}
@@ -82,8 +84,9 @@ def serve(
         )
     else:
         node = directory.load_node_config(config, s3_url)
-    server = StandaloneServer(directory, node, wanted, key_id=key_id, is_alone=config is None, gateway_options=options)
     serving.set_up_logging(node.log_level, log_format, node.id)
+    node = with_backup_key(node, directory.path)
+    server = StandaloneServer(directory, node, wanted, key_id=key_id, is_alone=config is None, gateway_options=options)
     serving.serve(server, StandaloneServer.wait, exit_with_stdin)
 
 

@@ -5,8 +5,8 @@ through a client, and writes them to a deduplicated backup directory or a tar st
 on download, on verification and before a restore. Start reading at ``create`` and ``restore``.
 
 Must never happen: an unfinished backup looks finished, a backup mixes two revisions, corrupt data is restored, a
-secret is stored in clear text, something is left out without a report, or a restore overwrites a file unless the caller
-requested it. This package never imports the server.
+secret is stored in clear text, something is left out that was not meant to be and the call succeeds (``gaps``), or a
+restore overwrites a file unless the caller requested it. This package never imports the server.
 """
 
 from raftfs.client.argument_types import check_local_path
@@ -17,8 +17,8 @@ from raftfs.copying.backup.archive.tar import TarSource
 from raftfs.copying.backup.create import create, create_tar, create_tar_file
 from raftfs.copying.backup.report import send_report
 from raftfs.copying.backup.restore import restore, restore_paths, restore_secrets
-from raftfs.copying.backup.restoring.file_restore import Existing
-from raftfs.copying.backup.result import Created, Restored
+from raftfs.copying.backup.restoring.job import Existing
+from raftfs.copying.backup.result import Created, Incomplete, Restored
 from raftfs.copying.backup.retention import Policy, Pruned, list_backups, prune
 from raftfs.copying.backup.stored_versions import Version, list_versions, read_version
 from raftfs.copying.backup.verify import Finding, Report, verify
@@ -27,6 +27,7 @@ __all__ = [
     "Created",
     "Existing",
     "Finding",
+    "Incomplete",
     "Info",
     "Policy",
     "Pruned",

@@ -23,7 +23,7 @@ from raftfs.copying.backup.arguments import check_client
 from raftfs.copying.backup.creating.backup_run import BackupOptions, BackupRun
 from raftfs.copying.backup.creating.lineage import newest_backup_per_history
 from raftfs.copying.backup.report import report_backup
-from raftfs.copying.backup.result import Created
+from raftfs.copying.backup.result import Created, raise_if_incomplete
 
 
 async def create(
@@ -31,6 +31,8 @@ async def create(
     directory: StrPath,
     *,
     recipients: Sequence[str] = (),
+    secrets: bool = True,
+    former_versions: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     full: bool = False,
@@ -45,11 +47,17 @@ async def create(
     fsync; if an fsync fails, the process exits, as everywhere in raftfs.
 
     - ``recipients``: the age public keys to which tokens, S3 keys and share links are encrypted; this requires
-      ``admin:/``. By default, the node encrypts them to its ``backup_recipients``. Without either, they are left out.
+      ``admin:/``. By default, the node encrypts them to its ``backup_recipients``.
+    - ``secrets``: False leaves them out.
+    - ``former_versions``: False accepts the lack of the versions that a renamed or removed bucket has left beneath a
+      new bucket of its name. No backup has those.
     - ``report``: a progress callback, called with ``raftfs.client.Progress``.
     - ``concurrency``: the number of parallel downloads.
     - ``full``: compare all paths, and check that the data of each is still in the directory.
     - ``defer_report``: do not report the backup to the cluster, but save the report in this file for ``send_report``.
+
+    Raises Incomplete if the backup lacks anything else, such as secrets for which there is no key, or versions that the
+    cluster cannot read. It is then stored, but not reported to the cluster.
 
     Raises Conflict if the directory is in use or holds backups of another cluster, InvalidRequest if it contains
     unrelated files, StorageFull, CorruptData if downloaded data does not match its digest, Diverged if the store is
@@ -61,7 +69,7 @@ async def create(
     defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     directory = local_backup_path(directory)
     started_s = time.monotonic()
-    options = BackupOptions.checked(recipients, report, concurrency, full=full)
+    options = BackupOptions(recipients, secrets, former_versions, report, concurrency, full=full)
     await require_served_format(client)
     cluster_id = (await client.admin.cluster.status()).cluster_id
     target = await open_in_thread(BackupDirectory.open_or_create, directory, cluster_id)
@@ -74,6 +82,7 @@ async def create(
             done = await run.run(cluster_id, earlier)
             await run_in_thread(target.finish, file, done.backup.name)
         await run_in_thread(target.seal, done.backup.name)
+    raise_if_incomplete(done)
     await report_backup(client, done.backup, directory, started_s, defer_report)
     return done
 
@@ -84,6 +93,8 @@ async def create_tar(
     *,
     where: str = "the stream",
     recipients: Sequence[str] = (),
+    secrets: bool = True,
+    former_versions: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     defer_report: StrPath | None = None,
@@ -99,7 +110,10 @@ async def create_tar(
     stream = cast("IO[bytes]", stream)
     defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     started_s = time.monotonic()
-    done = await _write_tar(client, stream, where, BackupOptions.checked(recipients, report, concurrency))
+    done = await _write_tar(
+        client, stream, where, BackupOptions(recipients, secrets, former_versions, report, concurrency)
+    )
+    raise_if_incomplete(done)
     await report_backup(client, done.backup, "a tar stream", started_s, defer_report)
     return done
 
@@ -119,6 +133,8 @@ async def create_tar_file(
     path: StrPath,
     *,
     recipients: Sequence[str] = (),
+    secrets: bool = True,
+    former_versions: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     defer_report: StrPath | None = None,
@@ -132,6 +148,9 @@ async def create_tar_file(
     path = local_backup_path(path)
     started_s = time.monotonic()
     with translate_disk_full_error(path), create_file_exclusively(path) as stream:
-        done = await _write_tar(client, stream, str(path), BackupOptions.checked(recipients, report, concurrency))
+        done = await _write_tar(
+            client, stream, str(path), BackupOptions(recipients, secrets, former_versions, report, concurrency)
+        )
+    raise_if_incomplete(done)
     await report_backup(client, done.backup, path, started_s, defer_report)
     return done

@@ -1,16 +1,11 @@
-"""Restores a whole backup into an empty cluster, or selected paths into a running one.
+"""Restores a whole backup into an empty cluster, or selected paths into a running one. ``restoring`` has the steps."""
 
-A *complete* restore brings back everything with its original IDs and times: a whole backup (``ClusterRestore``), or a
-bucket that the cluster lacks (``BucketRestore``). Other paths, and these where that is not possible, are written as new
-versions (``FileRestore``).
-"""
-
-import logging
 import shlex
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -20,32 +15,28 @@ from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.common import buckets, paths
-from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.sealed_secrets import unseal
 from raftfs.copying.backup.archive.store import Source
 from raftfs.copying.backup.arguments import check_client, check_source
-from raftfs.copying.backup.restoring.bucket_restore import BucketOptions, BucketRestore
-from raftfs.copying.backup.restoring.cluster_restore import ClusterOptions, ClusterRestore
-from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, omit_sections, restore_access
-from raftfs.copying.backup.restoring.file_restore import Existing
-from raftfs.copying.backup.restoring.path_restore import ONLY_COMPLETE, PathOptions, PathRestore
+from raftfs.copying.backup.gaps import WITHOUT_HISTORY, WITHOUT_SECRETS
+from raftfs.copying.backup.restoring.bucket_scope import BucketScope
+from raftfs.copying.backup.restoring.cluster_scope import ClusterScope
+from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, restore_access
+from raftfs.copying.backup.restoring.file_restore import FileRestore
+from raftfs.copying.backup.restoring.job import Existing, RestoreJob
 from raftfs.copying.backup.restoring.public_access import describe_left_private
 from raftfs.copying.backup.result import Restored
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable import permissions
-from raftfs.copying.portable.configuration import NOUNS, select_paths
-from raftfs.copying.portable.omissions import Omissions
-from raftfs.errors import Conflict, Forbidden, InvalidRequest, NotFound, StorageFull
-from raftfs.models.configuration import Section
+from raftfs.copying.portable.configuration import NOUNS
+from raftfs.copying.portable.omissions import OMISSION_EXAMPLES_MAX, Omission
+from raftfs.errors import Forbidden, InvalidRequest, NotFound, StorageFull
+from raftfs.models.configuration import ADMIN_SECTIONS
 
-log = logging.getLogger(__name__)
-
-_NEEDS_ADMIN: Final = "that requires admin:/"
-_SECRETS_NEED_ADMIN: Final = "restoring secrets requires admin:/"
-_IN_USE: Final = "that requires an empty cluster, and this one has been in use"
-_CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "access_policies", "snapshots")
-_NOT_IN_BUCKETS: Final = frozenset(NOUNS[section] for section in (*_CLUSTER_SECTIONS, "tokens"))
+_ENCRYPTED: Final = "they are encrypted; add them with --only-secrets --identity FILE, or pass --no-secrets"
+_SECRET_KINDS: Final = frozenset(NOUNS[section] for section in ADMIN_SECTIONS)
+_HISTORY_KINDS: Final = frozenset({"version", NOUNS["snapshots"]})
 
 
 async def restore(
@@ -54,17 +45,18 @@ async def restore(
     *,
     name: str | None = None,
     identity: StrPath | None = None,
+    secrets: bool = True,
     object_lock: bool = True,
     history: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
     """Restore a whole backup into an empty cluster, then verify every file against the backup. Lifecycle rules are
-    paused until ``fs.admin.lifecycle.resume`` is called. Without ``admin:/``, only the current files and the settings
-    of their directories are restored, the rules are disabled instead, and ``identity`` is rejected.
+    paused until ``fs.admin.lifecycle.resume`` is called. Requires ``admin:/``.
 
     - ``name``: the backup to restore. The default is the newest.
     - ``identity``: a file with the private key that decrypts the tokens, S3 keys and share links.
+    - ``secrets``: False leaves those out.
     - ``object_lock``: restore the object lock of directories, the retention and legal hold of each version, and the
       locks of snapshots. A retention in compliance mode cannot be undone.
     - ``history``: restore noncurrent versions, delete markers and snapshots.
@@ -75,67 +67,49 @@ async def restore(
     Conflict if the cluster has other files or another client writes to it during the restore, NotFound, InvalidRequest
     if the identity does not fit, CorruptData if the backup is corrupt (after all intact files are restored), and any
     error from writing to the cluster.
+
+    Raises Incomplete, after everything else is restored, if the backup is incomplete, if it has secrets and there is no
+    ``identity``, or if the cluster rejects a part of the configuration.
     """
     check_client(client)
     check_source(source)
     identity = None if identity is None else local_path("identity", identity)
+    if identity is not None and not secrets:
+        raise InvalidRequest("a restore without secrets takes no identity")
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
-        omissions = Omissions()
-        secrets = None
+        job = RestoreJob(client, contents, object_lock, history, report, concurrency)
+        decrypted = None
         if identity is not None and contents.secrets is not None:
-            secrets = await run_in_thread(unseal, contents.secrets, identity, omissions)
-        options = ClusterOptions(object_lock, history, secrets, concurrency)
+            decrypted = await run_in_thread(unseal, contents.secrets, identity, job.omissions)
+        else:
+            omit_secrets(contents, _ENCRYPTED if secrets else WITHOUT_SECRETS, job.omissions)
+        await require_served_format(client)
+        if not await permissions.is_admin(client):
+            raise Forbidden(
+                "restoring a whole backup requires admin:/. `--path /` restores only the current files",
+                outcome="not_applied",
+            )
+        scope = ClusterScope(job, decrypted)
+        await scope.inspect_cluster()
         try:
-            return await _restore_everything(client, contents, omissions, options, report)
+            await scope.run()
         except StorageFull as error:
             error.detail += ". Once the cluster has space, repeat the restore to resume it"
             raise
+        scope.raise_if_anything_failed()
+        return job.finish(_find_gaps(job, secrets=secrets))
 
 
-async def _restore_everything(
-    client: AsyncClient,
-    contents: BackupContents,
-    omissions: Omissions,
-    options: ClusterOptions,
-    report: ProgressCallback | None,
-) -> Restored:
-    info = contents.info
-    await require_served_format(client)
-    is_admin = await permissions.is_admin(client)
-    if options.secrets is not None and not is_admin:
-        raise Forbidden(_SECRETS_NEED_ADMIN, outcome="not_applied")
-    complete = ClusterRestore(client, contents, omissions, options)
-    if is_admin and await complete.inspect_cluster():
-        if options.secrets is None:
-            omit_secrets(contents, "they are encrypted; add them with --only-secrets --identity FILE", omissions)
-        revision = await complete.run(report)
-        return Restored(
-            backup=info,
-            revision=revision,
-            written=info.files + info.directories - complete.same,
-            same=complete.same,
-            skipped=0,
-            size=info.size,
-            notes=(*contents.describe_gaps(), *omissions.lines("not restored: "), *complete.notes),
-            versions=complete.versions,
-            snapshots=complete.snapshots,
-        )
-    reason = _IN_USE if is_admin else _NEEDS_ADMIN
-    if options.secrets is not None:
-        raise Conflict(
-            "the cluster is not empty: it has files or versions that no complete restore has written. Use a new "
-            "cluster, or pass --only-secrets. Nothing was written",
-            outcome="not_applied",
-        )
-    if contents.header.format > 1:
-        log.warning("warning: restoring only the current files, not old versions, snapshots or credentials: %s", reason)
-    omit_sections(contents.configuration, (*_CLUSTER_SECTIONS, "quotas"), reason, omissions)
-    omit_secrets(contents, reason, omissions)
-    omissions.add("old version", reason, count=info.versions)
-    fallback = PathOptions("refuse", options.object_lock, options.concurrency, is_full=True, is_admin=is_admin)
-    roots = [Root(paths.ROOT, paths.ROOT)]
-    done = await PathRestore(client, contents, roots, omissions, fallback).run(report)
-    return replace(done, notes=(*await describe_left_private(client, contents, roots, None), *done.notes))
+def _find_gaps(job: RestoreJob, *, secrets: bool) -> list[Omission]:
+    """Return what the backup lacks. It does not count against a restore that was asked to leave it out."""
+    gaps = []
+    for gap in job.contents.omissions:
+        if gap.what in _SECRET_KINDS and not secrets:
+            gap = replace(gap, reason=WITHOUT_SECRETS)
+        elif gap.what in _HISTORY_KINDS and not job.history:
+            gap = replace(gap, reason=WITHOUT_HISTORY)
+        gaps.append(gap)
+    return gaps
 
 
 async def restore_secrets(
@@ -143,20 +117,21 @@ async def restore_secrets(
 ) -> tuple[str, ...]:
     """Add a backup's tokens, S3 keys, share links and bindings to a cluster, which can be in use, and return notes on
     what was added and left out. Those that the cluster has under the same name stay. Requires ``admin:/``.
-    Raises NotFound if the backup has no secrets, and InvalidRequest if the identity does not fit."""
+    Raises NotFound if the backup has no secrets, InvalidRequest if the identity does not fit, and Incomplete if the
+    cluster rejects any."""
     check_client(client)
     check_source(source)
     identity = local_path("identity", identity)
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
         if contents.secrets is None:
             raise NotFound(f"backup {contents.info.name} has no secrets, because it was created without a recipient")
-        omissions = Omissions()
-        secrets = await run_in_thread(unseal, contents.secrets, identity, omissions)
+        job = RestoreJob(client, contents)
+        secrets = await run_in_thread(unseal, contents.secrets, identity, job.omissions)
     await require_served_format(client)
     if not await permissions.is_admin(client):
-        raise Forbidden(_SECRETS_NEED_ADMIN, outcome="not_applied")
-    notes = await restore_access(client, secrets, omissions)
-    return (*omissions.lines("not restored: "), *notes)
+        raise Forbidden("restoring secrets requires admin:/", outcome="not_applied")
+    job.notes += await restore_access(client, secrets, job.omissions)
+    return job.finish().notes
 
 
 async def restore_paths(
@@ -207,59 +182,45 @@ async def restore_paths(
         await require_served_format(client)
         is_admin = await permissions.is_admin(client)
         tree = None if snapshot is None else _find_snapshot(contents, snapshot)
-        omissions = Omissions()
-        complete: dict[Root, BucketRestore] = {}
-        if is_admin and tree is None:
-            bucket_options = BucketOptions(existing, object_lock, history, concurrency)
-            for root in roots:
-                bucket = BucketRestore(client, contents, root, omissions, bucket_options)
-                if await bucket.inspect_cluster():
-                    complete[root] = bucket
+        job = RestoreJob(client, contents, object_lock, history, report, concurrency, existing)
+        job.notes += await describe_left_private(job, roots, tree)
+        complete: dict[Root, BucketScope] = {}
+        for root in roots if is_admin and tree is None else ():
+            scope = BucketScope(job, root)
+            if await scope.inspect_cluster():
+                complete[root] = scope
 
         async def restore_buckets() -> None:
-            for bucket in complete.values():
-                await bucket.run(report)
+            for scope in complete.values():
+                await scope.run()
 
         if others := [root for root in roots if root not in complete]:
-            options = PathOptions(
-                existing,
-                object_lock,
-                concurrency,
-                is_admin=is_admin,
-                snapshot_revision=tree,
-                before_writing=restore_buckets,
-            )
-            done = await _restore_current_files(client, contents, others, options, report)
+            files = FileRestore(job, others, tree, is_admin=is_admin)
+            await files.run(before_writing=restore_buckets)
+            if files.omissions:
+                job.notes += dict.fromkeys(_advise_complete_restore(root, tree, is_admin=is_admin) for root in others)
         else:
             await restore_buckets()
-            done = Restored(contents.info, StoreRevision(0), written=0, same=0, skipped=0, size=0)
-        done = _add_buckets(done, list(complete.values()), contents, omissions)
-        return replace(done, notes=(*await describe_left_private(client, contents, roots, tree), *done.notes))
+        for scope in complete.values():
+            scope.raise_if_anything_failed()
+        gaps = _find_gaps(job, secrets=False)
+        return job.finish([gap for gap in gaps if any(_may_concern(gap, root.top) for root in complete)])
 
 
-async def _restore_current_files(
-    client: AsyncClient,
-    contents: BackupContents,
-    roots: list[Root],
-    options: PathOptions,
-    report: ProgressCallback | None,
-) -> Restored:
-    omissions = Omissions()
-    selected = select_paths(contents.configuration, [root.top for root in roots], Omissions())
-    omit_sections(selected, ["quotas"], ONLY_COMPLETE, omissions)
-    done = await PathRestore(client, contents, roots, omissions, options).run(report)
-    if not omissions:
-        return done
-    advice = dict.fromkeys(_advise_complete_restore(root, options) for root in roots)
-    return replace(done, notes=(*done.notes, *advice))
+def _may_concern(gap: Omission, bucket: str) -> bool:
+    """An omission names only its first few paths."""
+    if gap.what in _SECRET_KINDS or gap.what == NOUNS["snapshots"]:
+        return False
+    words = [word for example in gap.examples for word in (example, example.rpartition(" of ")[2])]
+    return len(gap.examples) == OMISSION_EXAMPLES_MAX or any(paths.is_inside(word, bucket) for word in words)
 
 
-def _advise_complete_restore(root: Root, options: PathOptions) -> str:
+def _advise_complete_restore(root: Root, snapshot_revision: int | None, *, is_admin: bool) -> str:
     """Say why only the current files were restored, and how to get the rest."""
     bucket = root.top if buckets.is_bucket_path(root.top) else buckets.bucket_of(root.top)
-    if not options.is_admin:
+    if not is_admin:
         reason = "a complete restore requires admin:/"
-    elif options.snapshot_revision is not None:
+    elif snapshot_revision is not None:
         reason = "a snapshot has only the files of its time"
     elif root.top == bucket and buckets.is_bucket_path(root.target):
         reason = f"{root.target} exists, so only its current files were restored"
@@ -269,28 +230,6 @@ def _advise_complete_restore(root: Root, options: PathOptions) -> str:
     return (
         f"{reason}. To get all versions, IDs and settings, restore with `{words}`, or delete the bucket and restore it "
         "under its own name. `raftfs backup cat` reads a single old version"
-    )
-
-
-def _add_buckets(
-    done: Restored, complete: list[BucketRestore], contents: BackupContents, omissions: Omissions
-) -> Restored:
-    """Add the results of the complete buckets to that of the other paths, or raise the error of one."""
-    if not complete:
-        return done
-    for bucket in complete:
-        bucket.raise_if_anything_failed()
-    notes = [*contents.describe_gaps(ignored=_NOT_IN_BUCKETS), *omissions.lines("not restored: ")]
-    notes += [note for bucket in complete for note in bucket.notes]
-    return replace(
-        done,
-        revision=max(done.revision, *(bucket.revision for bucket in complete)),
-        written=done.written + sum(bucket.written for bucket in complete),
-        same=done.same + sum(bucket.same for bucket in complete),
-        skipped=done.skipped + sum(bucket.skipped for bucket in complete),
-        size=done.size + sum(bucket.size for bucket in complete),
-        notes=(*notes, *done.notes),
-        versions=sum(bucket.versions for bucket in complete),
     )
 
 

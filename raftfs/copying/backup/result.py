@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.manifest import Info
+from raftfs.errors import RaftfsError
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +20,7 @@ class Created:
     diverged: bool = False
     """True if the store was rolled back or replaced since the earlier backups."""
     notes: tuple[str, ...] = ()
-    """Sentences that tell the user what the backup does not include."""
+    """Sentences that tell the user what was left out on request, or deleted meanwhile."""
     snapshots: int = 0
     """The number of snapshots in the backup."""
     recipients: tuple[str, ...] = ()
@@ -29,6 +30,8 @@ class Created:
     full_reason: str = ""
     """Why all paths were compared, although the directory has an earlier backup. Empty for an incremental backup, a
     first one, and one for which that was requested."""
+    missing: tuple[str, ...] = ()
+    """Sentences that name what else the backup lacks. Empty, except in ``Incomplete.result``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,3 +56,21 @@ class Restored:
     """The number of the backup's noncurrent versions and delete markers that the cluster now has."""
     snapshots: int = 0
     """The number of the backup's snapshots that the cluster now has."""
+    missing: tuple[str, ...] = ()
+    """Sentences that name what was not restored, although it was requested. Empty, except in ``Incomplete.result``."""
+
+
+class Incomplete(RaftfsError):
+    """A backup or a restore has finished, but lacks something that the caller did not ask to leave out. Everything else
+    was stored or restored."""
+
+    result: Created | Restored
+    """What the call would have returned. Its ``missing`` names what is lacking."""
+
+
+def raise_if_incomplete(result: Created | Restored) -> None:
+    if result.missing:
+        what = "backup" if isinstance(result, Created) else "the restore of"
+        error = Incomplete(f"{what} {result.backup.name} is incomplete; {'; '.join(result.missing)}", outcome="applied")
+        error.result = result
+        raise error

@@ -15,7 +15,6 @@ from raftfs.common import buckets, paths
 from raftfs.common.disk.file_attributes import MTIME
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
-from raftfs.errors import Conflict
 
 
 class Root(NamedTuple):
@@ -142,13 +141,6 @@ class Mismatches:
         self.count += 1
         if len(self._descriptions) < limits.BACKUP_LINES_MAX:
             self._descriptions.append(description)
-
-    def raise_after_restore(self) -> None:
-        if self.count:
-            raise Conflict(
-                "these paths differ from the backup after the restore, so another client is writing to the "
-                f"cluster: {self}"
-            )
 
     def __str__(self) -> str:
         unlisted = self.count - len(self._descriptions)

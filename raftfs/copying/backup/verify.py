@@ -10,9 +10,11 @@ from blake3 import blake3
 
 from raftfs.common.wording import plural
 from raftfs.copying.backup.archive import manifest
+from raftfs.copying.backup.archive.contents import decode_omissions
 from raftfs.copying.backup.archive.manifest import BackupChunk, Info
 from raftfs.copying.backup.archive.store import MARKER_FILE, Source, object_path
 from raftfs.copying.backup.arguments import check_source
+from raftfs.copying.backup.gaps import describe_missing
 from raftfs.errors import CorruptData, NotFound
 
 
@@ -20,9 +22,10 @@ from raftfs.errors import CorruptData, NotFound
 class Finding:
     """A problem found by ``verify``."""
 
-    kind: Literal["missing", "damaged", "extra"]
+    kind: Literal["missing", "damaged", "extra", "incomplete"]
     """"missing": a file that a backup requires does not exist. "damaged": data does not match its digest, or a manifest
-    is incomplete. "extra": a file does not belong to any backup."""
+    is incomplete. "extra": a file does not belong to any backup. "incomplete": the newest backup lacks something
+    that its creator did not ask to leave out."""
     what: str
     """The affected file or backup."""
     detail: str
@@ -34,9 +37,9 @@ class Report:
     """The result of ``verify``."""
 
     findings: list[Finding] = field(default_factory=list)
-    """The problems found. Empty if all backups are complete and intact."""
+    """The problems found. Empty if all backups are intact, and the newest is complete."""
     notes: list[str] = field(default_factory=list)
-    """Informational notes, such as one about an interrupted backup."""
+    """Informational notes, such as one about an interrupted backup or an older incomplete one."""
     backups: list[Info] = field(default_factory=list)
     """The backups whose manifests are complete."""
     objects: int = 0
@@ -125,7 +128,11 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
         if not names:
             report.findings.append(Finding("missing", "backups", "no completed backup was found"))
         for name in names:
-            _verify_manifest_into_report(source, name, references, report)
+            missing = _verify_manifest_into_report(source, name, references, report)
+            if name == names[-1]:
+                report.findings += [Finding("incomplete", f"backup {name}", line) for line in missing]
+            else:  # as findings, they would keep a nightly job from ever pruning that backup
+                report.notes += [f"backup {name} is incomplete; {line}" for line in missing]
         _verify_objects_into_report(source, references, report, moved)
         for digest, path in references.missing_objects():
             report.findings.append(Finding("missing", object_path(digest), f"required by {path}"))
@@ -134,7 +141,10 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
     return report
 
 
-def _verify_manifest_into_report(source: Source, name: str, references: ObjectReferences, report: Report) -> None:
+def _verify_manifest_into_report(
+    source: Source, name: str, references: ObjectReferences, report: Report
+) -> tuple[str, ...]:
+    """Return what the backup lacks."""
     try:
         with source.open_manifest(name) as file:
             reader = manifest.ManifestReader(file, name)
@@ -144,11 +154,13 @@ def _verify_manifest_into_report(source: Source, name: str, references: ObjectRe
                     f"{source.mark.cluster_id}"
                 )
             references.add_manifest(source, name)
-            for _ in reader.lines(source.read_object):
-                pass
+            documents = (one for one in reader.lines(source.read_object) if isinstance(one, manifest.DocumentLine))
+            omissions = decode_omissions("".join(one.text for one in documents if one.name == "omissions"), name)
             report.backups.append(reader.info())
     except CorruptData as error:
         report.findings.append(Finding("damaged", f"backup {name}", error.detail))
+        return ()
+    return describe_missing(omissions, "not included: ")
 
 
 def _verify_objects_into_report(

@@ -55,7 +55,10 @@ ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
 """A write can change later sections, as a new binding revokes personal keys. So each round reads the cluster again."""
 _SETTINGS_BEFORE_DATA: Final = ("history_age_s", "history_versions", "retention_days_max", "ignore_public_acls")
 SCHEDULE_SETTINGS: Final = ("snapshot_every_s", "snapshot_keep_s", "snapshot_locked")  # only valid together
-_KEPT: Final = "the cluster keeps its own, which differs"
+KEEPS_OWN: Final = "the cluster keeps its own, which differs"
+KEEPS_OWN_TOKEN: Final = "the cluster's token with this name is in use for the copy, so it stays as it is"
+NO_DIRECTORY: Final = "its directory does not exist"
+HAS_EXPIRED: Final = "it has expired"
 
 
 async def skip_counters(client: AsyncClient, used: Counters, omissions: Omissions) -> None:
@@ -149,7 +152,7 @@ def _additions_only(change: Change, omissions: Omissions) -> list[Change]:
         missing = {name: value for name, value in change.new if getattr(change.old, name) is None}
         merged = change.old.model_copy(update=missing)
     if merged != change.new:
-        omissions.add(NOUNS[change.section], _KEPT, change.label)
+        omissions.add(NOUNS[change.section], KEEPS_OWN, change.label)
     return [] if merged == change.old else [change._replace(new=merged)]
 
 
@@ -168,7 +171,7 @@ async def write_snapshot(client: AsyncClient, snapshot: SnapshotRecord, revision
     """Create a snapshot at this cluster's ``revision``, with its original times, lock and owner, or update these.
     Return False if it was rejected or has expired."""
     if _has_expired(snapshot):
-        omissions.add(NOUNS["snapshots"], "it has expired", snapshot.name)
+        omissions.add(NOUNS["snapshots"], HAS_EXPIRED, snapshot.name)
         return False
     change = Change("snapshots", snapshot.name, None, snapshot.model_copy(update={"revision": revision}))
     return bool(await apply_changes(client, [change], omissions))
@@ -222,8 +225,7 @@ class _Writer:
         name = (await self._client.auth.whoami()).name
         for change in changes:
             if change.key == name and change.old is not None and not _is_same_credential(change.old, change.new):
-                reason = "the cluster's token with this name is in use for the copy, so it stays as it is"
-                self._omissions.add(NOUNS["tokens"], reason, name)
+                self._omissions.add(NOUNS["tokens"], KEEPS_OWN_TOKEN, name)
         return [change for change in changes if change.key != name]
 
     async def _apply_one(self, change: Change) -> None:
@@ -243,7 +245,7 @@ class _Writer:
     def _report(self, change: Change, error: errors.RaftfsError, label: str | None = None) -> None:
         reason = error.detail
         if isinstance(error, errors.NotFound | errors.NotADirectory):
-            reason = "its directory does not exist"
+            reason = NO_DIRECTORY
         if change.new is None:
             reason = f"it could not be removed: {reason}"
         self._omissions.add(NOUNS[change.section], reason, label or change.label)

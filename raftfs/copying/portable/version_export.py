@@ -40,7 +40,9 @@ class _Entry(msgspec.Struct):
     is_marker: bool = False
     is_hidden: bool = False
     is_kept: bool = False
+    is_former: bool = False
     version_id: str | None = None
+    stored_id: str | None = None
     contents_revision: int = 0
     at: StoreRevision = StoreRevision(0)
     created_ms: int | None = None
@@ -73,6 +75,7 @@ async def export_versions(
     revision: StoreRevision | None = None,
     after: str | None = None,
     until: str | None = None,
+    former: bool = False,
     newest: int | None = None,
     page_entries: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
     all_files: bool = False,
@@ -88,6 +91,7 @@ async def export_versions(
       being pruned. Tags and locks are the latest, and what was permanently deleted since is missing.
     - ``after``: start behind this path, which must be at or below ``path``.
     - ``until``: end with this path.
+    - ``former``: also yield the paths that have nothing but versions of an earlier bucket.
     - ``newest``: a history with more entries than this may be truncated.
     - ``all_files``: also yield the paths that have only a current file without a lock, which an export of the tree
       describes completely.
@@ -109,7 +113,7 @@ async def export_versions(
     async with aclosing(_iter_histories(client, query)) as histories:
         async for history in histories:
             has_versions = bool(history.versions) and (all_files or not is_plain_file(history))
-            if has_versions or history.is_truncated or (positions and history.hidden):
+            if has_versions or history.is_truncated or (positions and history.hidden) or (former and history.former):
                 yield history
 
 
@@ -272,13 +276,16 @@ def _to_history(entries: list[_Entry], truncated: set[str]) -> KeyHistory:
         if is_complete_file and has_new_data and entry.version_id not in (None, NULL_ID):
             superseded.append(_to_version(entry, entry.version_id, origin))
     path = entries[0].path
-    return KeyHistory(path, versions[::-1], frozenset(hidden), path in truncated, tuple(superseded))
+    former = sum(one.is_former for one in entries)
+    return KeyHistory(path, versions[::-1], frozenset(hidden), path in truncated, tuple(superseded), former)
 
 
 def _to_version(entry: _Entry, version_id: str | None, origin: int) -> StoredVersion:
     record = _to_record(entry, version_id)
     is_transient = not (record.is_current or entry.is_kept or record.lock)
-    return StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
+    return StoredVersion(
+        record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient, entry.stored_id
+    )
 
 
 def _select(selector: VersionSelector, entry: _Entry, origin: int) -> str:

@@ -104,6 +104,8 @@ class StoredVersion(NamedTuple):
     """Identifies its data, as in ``Entry``."""
     is_transient: bool = False
     """True if it is neither current, kept nor locked, so that it disappears when the cluster prunes its history."""
+    stored_id: str | None = None
+    """The ID of a noncurrent version whose record has none, because its path is not in a bucket with versioning."""
 
 
 class KeyHistory(NamedTuple):
@@ -117,6 +119,8 @@ class KeyHistory(NamedTuple):
     """True if older entries were not read."""
     superseded: tuple[StoredVersion, ...] = ()
     """The hidden versions whose ID a newer one has too. A standby rewrites a version that becomes current again."""
+    former: int = 0
+    """The number of kept versions that an earlier bucket has left at the path. No copy can have them."""
 
     @property
     def records(self) -> list[VersionRecord]:

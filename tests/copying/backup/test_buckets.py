@@ -3,6 +3,8 @@
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.copying import backup
@@ -101,18 +103,48 @@ async def test_versions_of_a_renamed_bucket_are_restored_only_with_it(
     site, other = sites
     await site.buckets.create("docs", versioning="Enabled")
     ids = [(await site.write("/docs/plan", b"old")).version_id for _ in range(3)]
-    await backup.create(site, tmp_path / "first")
+    first = (await backup.create(site, tmp_path / "first")).backup
     await site.rename("/docs", "/archive")
     await site.buckets.create("docs", versioning="Enabled")
-    await backup.create(site, tmp_path / "second")
+    for _ in range(2):  # also when nothing has changed since the previous backup
+        with pytest.raises(backup.Incomplete, match=r"2 versions \(/docs/plan, ...\): an earlier bucket"):
+            await backup.create(site, tmp_path / "first")
+    await backup.create(site, tmp_path / "second", former_versions=False)
     with closing(backup.open_source(tmp_path / "second")) as source:
         await backup.restore(other, source)
     assert not any([await other.history.show("/docs/plan", one) for one in ids])
 
     await site.rename("/docs", "/second")
     with closing(backup.open_source(tmp_path / "first")) as source:
-        await backup.restore_paths(site, source, ["/docs"])
+        await backup.restore_paths(site, source, ["/docs"], name=first.name)
     assert all([await site.history.show("/docs/plan", one) for one in ids])
+
+
+async def test_versions_of_a_renamed_bucket_keep_their_ids(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    site, other = sites
+    await site.buckets.create("docs", versioning="Enabled")
+    old = await site.write("/docs/plan", b"old")
+    await site.write("/docs/plan", b"new")
+    await site.rename("/docs", "/archive")
+    await site.buckets.create("docs")
+    await backup.create(site, tmp_path / "first")
+    with closing(backup.open_source(tmp_path / "first")) as source:
+        await backup.restore(other, source)
+    await backup.create(other, tmp_path / "second")
+    for name in ("first", "second"):
+        with closing(backup.open_source(tmp_path / name)) as source:
+            assert b"".join(backup.read_version(source, "/docs/plan", old.version_id)) == b"old"
+
+
+async def test_versions_of_a_deleted_bucket_are_not_missed(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    site, _ = sites
+    await site.buckets.create("docs", versioning="Enabled")
+    for data in (b"old", b"new"):
+        await site.write("/docs/plan", data)
+    await site.buckets.delete("docs", force=True)
+    await site.buckets.create("docs", versioning="Enabled")
+    created = await backup.create(site, tmp_path / "backup")
+    assert (created.backup.versions, created.notes) == (0, ())
 
 
 async def test_restores_keep_whether_the_history_is_expendable(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):

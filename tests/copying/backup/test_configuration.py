@@ -36,16 +36,23 @@ async def start_used_cluster(clusters) -> AsyncClient:
     return client
 
 
+async def restore_files(client: AsyncClient, source: backup.Source) -> backup.Restored:
+    return await backup.restore_paths(client, source, ["/"], object_lock=True)
+
+
 async def locks(client: AsyncClient) -> dict:
     return {one.path: one.object_lock for one in (await client.admin.retention.list()).versions}
 
 
-async def test_restore_into_a_used_cluster_brings_back_the_locks_and_disabled_rules(tmp_path, client, clusters):
+async def test_files_restored_into_a_used_cluster_bring_back_the_locks_and_disabled_rules(tmp_path, client, clusters):
     other = await start_used_cluster(clusters)
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         assert not backup.verify(source).findings
+        with pytest.raises(errors.Conflict, match="`--path /`"):
+            await backup.restore(other, source)
+        assert not await other.exists("/worm")
         for _ in range(2):
-            assert (await backup.restore(other, source)).notes[-1].endswith("`raftfs lifecycle enable /logs date`")
+            assert "`raftfs lifecycle enable /logs date`" in "".join((await restore_files(other, source)).notes)
     assert await other.admin.retention.show_all() == await client.admin.retention.show_all()
     assert await locks(other) == await locks(client)
     assert sorted(await locks(other)) == ["/worm/a.held", "/worm/a/default"]
@@ -80,19 +87,15 @@ async def test_unfinished_restore_into_a_used_cluster_locks_nothing(tmp_path, cl
         await other.mkdir("/worm")
         await other.admin.quotas.set("/worm", files_max=1)
         with pytest.raises(errors.QuotaExceeded):
-            await backup.restore(other, source)
+            await restore_files(other, source)
         assert (await other.admin.retention.show_all(), await other.admin.lifecycle.list()) == ([], [])
         assert "the restore will lock 1 version in compliance mode" in caplog.text
         await other.admin.quotas.set("/worm")
-        await other.admin.retention.enable("/worm", "compliance", days=1)
-        with pytest.raises(errors.Conflict, match="raftfs retention default /worm none"):
-            await backup.restore(other, source)
-        await other.admin.retention.enable("/worm")
         await other.admin.cluster.set_settings({"retention_days_max": 1})
         with pytest.raises(errors.InvalidRequest, match=r"all files are restored, but .*retention_days_max"):
-            await backup.restore(other, source)
+            await restore_files(other, source)
         await other.admin.cluster.set_settings({"retention_days_max": None})
-        await backup.restore(other, source)
+        await restore_files(other, source)
     assert await locks(other) == await locks(client)
     assert await other.admin.retention.show_all() == await client.admin.retention.show_all()
 

@@ -154,14 +154,14 @@ async def test_corrupt_old_version_is_reported_and_the_rest_is_restored(
     assert await describe_tree(other) == await describe_tree(client)
 
     path.write_bytes(OLD_LARGE)
-    done = await restore(other, saved)
-    assert "not restored: 1 snapshot (first): the current files were restored without it" in done.notes
+    with pytest.raises(backup.Incomplete, match=r"1 snapshot \(first\): the current files were restored without it"):
+        await restore(other, saved)
     assert await describe_versions(other) == await describe_versions(client)
 
 
 async def test_history_and_locks_can_be_left_out(saved: Path, client: AsyncClient, other: AsyncClient) -> None:
     done = await restore(other, saved, history=False, object_lock=False)
-    assert "not restored: 8 old versions: --no-history was given" in done.notes
+    assert any(note.startswith("not restored: 8 old versions (/docs/plan, ") for note in done.notes)
     assert "not restored: 3 snapshots (first, also-second, second): --no-history was given" in done.notes
     assert await describe_tree(other) == await describe_tree(client)
     assert [history async for history in export_versions(other)] == []
@@ -187,13 +187,17 @@ async def test_writer_of_one_directory_restores_into_it(saved: Path, clusters: C
     assert await root.read("/teams/a/plan") == b"third"
 
 
-async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, clusters: Clusters) -> None:
+async def test_writer_must_ask_for_only_the_current_files(saved: Path, clusters: Clusters) -> None:
     root = await clusters.start("new")
     writer = await clusters.connect(root, await root.admin.tokens.create("writer", ["writer:/"]))
-    done = await restore(writer, saved, object_lock=False)
+    with pytest.raises(errors.Forbidden, match="`--path /` restores only the current files"):
+        await restore(writer, saved)
+    assert not await root.exists("/docs")
+    with closing(backup.open_source(saved)) as source:
+        done = await backup.restore_paths(writer, source, ["/"])
     assert await root.read("/docs/plan") == b"third"
-    for what in ("8 old versions", "3 snapshots", "1 quota"):
-        assert f"not restored: {what}: that requires admin:/" in done.notes
+    for what in ("8 old versions", "1 quota"):
+        assert f"not restored: {what} (" in "".join(done.notes)
 
 
 @pytest.mark.deep
@@ -215,12 +219,19 @@ async def test_old_version_that_cannot_be_read_is_left_out_and_reported(
             return await super().read(path, **options)
 
     async with RacingClient(client.options.endpoints, deadline_s=2) as raced:
-        created = await backup.create(raced, tmp_path / "b")
-    reason = "deleted during the backup" if is_deleted else "the cluster cannot read the data; run `raftfs doctor`"
-    assert created.notes == (f"not included: 1 version (/docs/plan): {reason}",)
-    assert created.unreadable == (not is_deleted)
-    done = await restore(other, tmp_path / "b")
-    assert (done.versions, done.notes) == (1, (f"not in the backup: 1 version (/docs/plan): {reason}",))
+        if is_deleted:
+            created = await backup.create(raced, tmp_path / "b")
+            done = await restore(other, tmp_path / "b")
+            omission = "1 version (/docs/plan): deleted during the backup"
+            assert (created.notes, done.notes) == ((f"not included: {omission}",), (f"not in the backup: {omission}",))
+        else:
+            with pytest.raises(backup.Incomplete, match=r"1 version \(/docs/plan\): the cluster cannot read") as caught:
+                await backup.create(raced, tmp_path / "b")
+            assert caught.value.result.unreadable == 1
+            with pytest.raises(backup.Incomplete, match="not in the backup: 1 version") as caught:
+                await restore(other, tmp_path / "b")
+            done = caught.value.result
+    assert done.versions == 1
 
 
 async def test_file_without_room_for_its_etag_is_restored(

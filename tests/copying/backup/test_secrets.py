@@ -14,11 +14,14 @@ import pytest
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
+from raftfs.client.http.request import Request
 from raftfs.common import encryption
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.copying import backup
+from raftfs.models.monitoring import BackupReportList
 from raftfs.server.api.cluster.configuration import CONFIGURATION_PAGE_RECORDS_MAX
 from tests.copying.backup.builders import read_local_files
+from tests.copying.backup.operations import passes_verification, restore
 from tests.copying.portable.conftest import Clusters
 from tests.support.host_resources import skip_unsupported
 from tests.support.iam_policies import allow, policy
@@ -99,22 +102,47 @@ async def test_users_are_restored_with_their_policies(tmp_path: Path, clusters: 
     assert (await (await clusters.connect(new, s3_token("battery staple", "job"))).auth.whoami()).name == "job"
 
 
-async def test_without_a_key_secrets_are_left_out_and_counted(tmp_path: Path, clusters: Clusters, key: Key) -> None:
+async def test_backup_without_a_key_is_incomplete(tmp_path: Path, clusters: Clusters, key: Key) -> None:
     root = await clusters.start("old")
     secrets = await grant_access(root)
-    created = await backup.create(await clusters.connect(root, secrets.token), tmp_path / "b")
-    reason = "no key to encrypt secrets to; set backup_recipients on the nodes, or pass --recipient"
-    expected = [f"{what}: {reason}" for what in ("1 binding", "2 credentials", "1 share link")]
-    assert list(created.notes) == [f"not included: {note}" for note in expected]
-    await backup.create(root, tmp_path / "as-admin")
-    assert_no_secret_in(tmp_path / "as-admin", secrets)
+    lacking = ["1 binding", "2 credentials", "1 share link"]
+    with pytest.raises(backup.Incomplete, match="2 credentials: no key to encrypt secrets to") as created:
+        await backup.create(await clusters.connect(root, secrets.token), tmp_path / "b")
+    assert [line.split(": ")[1] for line in created.value.result.missing] == lacking
+    with pytest.raises(backup.Incomplete):
+        await backup.create_tar_file(root, tmp_path / "admin.tar")
+    assert secrets.s3_secret.encode() not in (tmp_path / "admin.tar").read_bytes()
+    assert not passes_verification(tmp_path / "admin.tar")
+    assert (await root._fetch_json(Request("GET", "/v1/backups"), BackupReportList)).backups == []
 
     new = await clusters.start("new")
     with closing(backup.open_source(tmp_path / "b")) as source:
-        assert list((await backup.restore(new, source)).notes) == [f"not in the backup: {note}" for note in expected]
+        assert [one.kind for one in backup.verify(source).findings] == ["incomplete"] * len(lacking)
+        with pytest.raises(backup.Incomplete) as restored:
+            await backup.restore(new, source)
+        assert [line.split(": ")[1] for line in restored.value.result.missing] == lacking
+        assert await new.read("/team/plan") == b"plan"
+        await backup.restore(new, source, secrets=False)
+        await backup.restore_paths(new, source, ["/team"], to="/copy")
         with pytest.raises(errors.NotFound, match="has no secrets"):
             await backup.restore_secrets(new, source, key.file)
     assert await new.admin.tokens.list() == []
+
+    # An older incomplete backup does not fail the nightly job.
+    await backup.create(root, tmp_path / "b", recipients=[key.recipient])
+    assert passes_verification(tmp_path / "b")
+
+
+async def test_secrets_are_left_out_on_request(tmp_path: Path, clusters: Clusters, key: Key) -> None:
+    root = await clusters.start("old", backup_recipients=[key.recipient])
+    secrets = await grant_access(root)
+    created = await backup.create(root, tmp_path / "b", secrets=False)
+    assert created.recipients == ()
+    assert "not included: 2 credentials: --no-secrets was given" in created.notes
+    assert_no_secret_in(tmp_path / "b", secrets)
+    assert passes_verification(tmp_path / "b")
+    done = await restore(await clusters.start("new"), tmp_path / "b")
+    assert "not in the backup: 2 credentials: --no-secrets was given" in done.notes
 
 
 async def test_secrets_can_be_added_later_and_replace_nothing(tmp_path: Path, clusters: Clusters, key: Key) -> None:
@@ -129,8 +157,8 @@ async def test_secrets_can_be_added_later_and_replace_nothing(tmp_path: Path, cl
     with closing(backup.open_source(tmp_path / "b")) as source:
         with pytest.raises(errors.Forbidden, match="requires admin:/"):
             await backup.restore(gateway, source, identity=key.file)
-        done = await backup.restore(new, source)
-        assert done.notes[0].startswith("not restored: 3 credentials: they are encrypted")
+        with pytest.raises(backup.Incomplete, match="not restored: 3 credentials: they are encrypted"):
+            await backup.restore(new, source)
         await gateway.write("/in-use", b"")
         notes = await backup.restore_secrets(new, source, key.file)
     assert notes[0] == "not restored: 1 credential (gateway): the cluster keeps its own, which differs"

@@ -55,7 +55,7 @@ class ClusterFactory(AsyncExitStack):
     async def restored(self, site: AsyncClient, name: str) -> AsyncClient:
         """Return a new cluster restored from a backup of ``site``."""
         client, directory = await self.new(name), self._directory / f"backup-{len(self._clusters)}"
-        await backup.create(site, directory)
+        await backup.create(site, directory, secrets=False)
         source = backup.open_source(str(directory))
         await backup.restore(client, source)
         source.close()

@@ -117,7 +117,7 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
     await ann.mkdir("/d")
     await bob.write("/d/large", LARGE)
     await ann.write("/d/small", b"1")
-    await backup.create(site, tmp_path / "backup")
+    await backup.create(site, tmp_path / "backup", secrets=False)
     source = backup.open_source(str(tmp_path / "backup"))
     clusters.callback(source.close)
 
@@ -129,5 +129,5 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
     assert (await authors(fresh))["/copy"] == "root"
 
     (writer,) = await users(clusters, await clusters.new("c", auth=True), "writer")
-    assert "not restored: 3 authors" in "".join((await backup.restore(writer, source)).notes)
+    await backup.restore_paths(writer, source, ["/"])
     assert set((await authors(writer)).values()) == {"writer"}

@@ -68,6 +68,7 @@ async def restore_to_new_cluster(trial: Scenario) -> None:
     await asyncio.to_thread(shutil.copytree, source, target)
     await second.play("site.yml")
     values = {"raftfs_restore_on": _SECOND_MEMBERS[0], "raftfs_restore_from": _COPY}
+    values["raftfs_restore_identity"] = str(trial.site.trust.folder / "backup_secrets.key")
     await second.play("restore.yml", variables=values)
     async with second.connect() as client:
         await _expect_files(client)

@@ -46,7 +46,7 @@ head -c 9000000 /dev/urandom > large
 raftfs put large /uploads/large
 raftfs get /uploads/large copy
 cmp large copy
-raftfs backup create backups
+raftfs backup create backups --no-secrets
 raftfs cluster status
 """
 

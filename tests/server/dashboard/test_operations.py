@@ -113,7 +113,7 @@ def test_age_of_the_last_backup_is_shown(
 ) -> None:
     async def create_backup() -> None:
         async with AsyncClient(cluster.url, token=token) as reader:
-            await backup.create(reader, tmp_path / "nightly")
+            await backup.create(reader, tmp_path / "nightly", secrets=False)
 
     token = client.admin.tokens.create("backups", ["reader:/"])
     old = {"destination": "<b>tape", "revision": 1, "files": 1, "bytes": 1, "duration_ms": 3500 * DAY_S}

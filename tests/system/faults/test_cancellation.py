@@ -111,16 +111,16 @@ def methods_of(kinds: str, methods: str) -> str:
 @covers("backup.create backup.create_tar backup.create_tar_file", "create", "create_tar", "create_tar_file", deep=True)
 async def backup_creation(trial: Trial, name: str) -> None:
     target = io.BytesIO() if name == "create_tar" else trial.local / "backup"
-    await trial.cancel(lambda: getattr(backup, name)(trial.fs, target, concurrency=1))
+    await trial.cancel(lambda: getattr(backup, name)(trial.fs, target, secrets=False, concurrency=1))
     if name == "create":
-        await backup.create(trial.fs, trial.local / "backup")
+        await backup.create(trial.fs, trial.local / "backup", secrets=False)
 
 
 @covers("backup.send_report", "report", deep=True)
 async def backup_report(trial: Trial, _: str) -> None:
     report = trial.local.parent / "report.json"
     if not report.exists():
-        await backup.create_tar(trial.fs, io.BytesIO(), defer_report=report)
+        await backup.create_tar(trial.fs, io.BytesIO(), secrets=False, defer_report=report)
     await trial.cancel(lambda: backup.send_report(trial.fs, report))
 
 
@@ -129,7 +129,7 @@ async def backup_restoration(trial: Trial, part: str) -> None:
     """The store is not empty and the backup has no secrets, so two of the operations end with an error."""
     directory = trial.local.parent / "backup"
     if not directory.exists():
-        await backup.create(trial.fs, directory)
+        await backup.create(trial.fs, directory, secrets=False)
     with contextlib.closing(backup.open_source(directory)) as source:
         if part == "paths":
             await trial.cancel(lambda: backup.restore_paths(trial.fs, source, ["/tree"], to=trial.path, concurrency=1))

@@ -396,6 +396,18 @@ def test_commands_create_a_key_and_restore_the_secrets_later(tmp_path: Path) -> 
         assert run_backup_command(cluster, "keygen", key, check=False).returncode != 0
         assert recipient in key.read_text()
         client.admin.tokens.create("app", ["reader:/"])
+        incomplete = run_backup_command(cluster, "create", tmp_path / "without-key", "--json", check=False)
+        assert incomplete.returncode == exit_codes.FAILURE
+        assert b"not included: 1 credential: no key" in incomplete.stderr
+        assert len(json.loads(incomplete.stdout)["missing"]) == 1
+        for verb in ("verify", "restore"):
+            assert (
+                run_backup_command(cluster, verb, tmp_path / "without-key", check=False).returncode
+                == exit_codes.FAILURE
+            )
+        run_backup_command(cluster, "create", tmp_path / "without-key", "--no-secrets")
+        for verb in ("verify", "restore"):
+            run_backup_command(cluster, verb, tmp_path / "without-key")
         typo = run_backup_command(cluster, "create", tmp_path / "b", "--recipient", recipient[:-1], check=False)
         assert b"is not an age public key" in typo.stderr
         created = run_backup_command(cluster, "create", tmp_path / "b.tar", "--recipient", recipient, "--json")

@@ -32,7 +32,7 @@ class Store:
         return [self.put(bucket, "key", data) for data in contents]
 
     def back_up(self, directory: Path) -> str:
-        return self._run(lambda fs: backup.create(fs, directory)).backup.name
+        return self._run(lambda fs: backup.create(fs, directory, secrets=False)).backup.name
 
     def restore(self, directory: Path, path: str, token: str | None = None, **options: Any) -> backup.Restored:
         with closing(backup.open_source(directory)) as source:

@@ -1,5 +1,6 @@
 """A restore publishes nothing that was private, not even while it is unfinished."""
 
+import json
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Any
 import pytest
 
 from raftfs import errors
+from raftfs.client import Progress
 from raftfs.copying import backup
 from tests.system.recovery.store import Store, run_store
 
@@ -71,6 +73,32 @@ def test_cluster_restore_never_publishes_what_a_snapshot_had_public(target: Stor
     assert list_flagged_without_block(target, first) == {"/open/public"}
     target.root.buckets.set("blocked", public_access_block=None)
     assert list_readable(target) == ["/blocked/folder/", "/blocked/key", "/open/public"]
+
+
+def test_cluster_restore_writes_denials_before_acls(target: Store, tmp_path: Path) -> None:
+    statement = {"Principal": "*", "Action": "s3:GetObject"}
+    statements = [
+        statement | {"Effect": "Allow", "Resource": "arn:aws:s3:::site/allowed"},
+        statement | {"Effect": "Deny", "Resource": "arn:aws:s3:::site/denied"},
+    ]
+    for source in run_store(tmp_path / "source"):
+        source.root.buckets.create("site")
+        for key in ("allowed", "denied"):
+            source.put("site", key, b"", ACL="public-read")
+        source.s3.put_bucket_policy(
+            Bucket="site", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements})
+        )
+        source.back_up(tmp_path / "backup")
+
+    def interrupt(progress: Progress) -> None:
+        if target.root.exists("/site/denied"):
+            raise InterruptedError
+
+    with pytest.raises(InterruptedError):
+        restore_all(target, tmp_path / "backup", report=interrupt)
+    assert [target.anonymous_status(f"/site/{key}") for key in ("allowed", "denied")] == [200, 403]
+    restore_all(target, tmp_path / "backup")
+    assert json.loads(target.s3.get_bucket_policy(Bucket="site")["Policy"])["Statement"] == statements
 
 
 @pytest.mark.parametrize("path", ["/", "/open"])

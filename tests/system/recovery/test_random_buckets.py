@@ -28,6 +28,7 @@ ROUNDS = 3
 CHANGES_PER_ROUND = 25
 # With the default seed: omitted versions, a null version lost between pages, another ID, a hidden null version.
 REGRESSIONS = (0, 25, 27, 11)
+WITHOUT = {"secrets": False, "former_versions": False}  # S3 shows neither
 REJECTIONS = (errors.AlreadyExists, errors.Conflict, errors.InvalidRequest, errors.NotFound, errors.Pruned)
 
 
@@ -261,7 +262,7 @@ async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites
     for _ in range(ROUNDS):
         for _ in range(CHANGES_PER_ROUND):
             await workload.change()
-        assert (await backup.create(source.fs, tmp_path / "nightly")).full_reason == ""
+        assert (await backup.create(source.fs, tmp_path / "nightly", **WITHOUT)).full_reason == ""
         await follow(source.fs, standby.fs, ["/"], once=True)
         listings = await list_buckets(source)
         await assert_same(standby, listings, {})
@@ -270,7 +271,7 @@ async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites
     reads = await read_source(source, listings, workload.written)
     await assert_same(standby, listings, reads)
     await assert_same(await restore(sites, tmp_path / "nightly", "incremental"), listings, reads)
-    await backup.create(source.fs, tmp_path / "single")
+    await backup.create(source.fs, tmp_path / "single", **WITHOUT)
     await assert_same(await restore(sites, tmp_path / "single", "full"), listings, reads)
     for bucket, listing in listings.items():
         if listing is not None:

@@ -135,7 +135,7 @@ def _copy(site: Site, directory: str) -> Reading:
 
 def _backup(site: Site, directory: str) -> Reading:
     backup = str(site.scratch / "backup")
-    yield from _run_with_pause(site, directory, "backup", "create", backup)
+    yield from _run_with_pause(site, directory, "backup", "create", backup, "--no-secrets")
     restored = run_raftfs(site.other, "backup", "restore", backup, "--path", directory, "--to", "/restored")
     assert restored.returncode == 0, restored.stderr
     yield _read_other_cluster(site, "/restored")

@@ -13,7 +13,7 @@
 {{- end }}
 {{- if $values.enabled }}
 {{- if not (.Values.members.config | default dict).backup_recipients }}
-{{- fail "backup.enabled requires members.config.backup_recipients, or the backups would lack all tokens and S3 keys. Create a key with `raftfs backup keygen FILE`" }}
+{{- fail "backup.enabled requires members.config.backup_recipients, or the backups would fail for lack of the tokens and S3 keys. Create a key with `raftfs backup keygen FILE`" }}
 {{- end }}
 {{- $keep := dict "last" 7 "daily" 14 "weekly" 8 "monthly" 12 }}
 {{- range $rule, $count := $values.keep }}

@@ -17,7 +17,7 @@
           '--property=ProtectSystem=strict', '--property=PrivateTmp=no',
           '--property=ReadWritePaths=' ~ raftfs_rehearsal.path, '--property=WorkingDirectory=' ~ raftfs_rehearsal.path,
           '--property=Nice=10', '--property=IOSchedulingClass=idle', '/bin/sh', '-euc', raftfs_script, 'sh', raftfs_command]
-          + raftfs_restore_words[1:] }}"
+          + raftfs_restore_words[1:] + ([] if raftfs_restore_identity else ['--no-secrets']) }}"
       changed_when: false
       register: raftfs_restored
       vars:

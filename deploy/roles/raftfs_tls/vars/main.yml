@@ -29,6 +29,9 @@ raftfs_tls_needs:
   days_left_min: "{{ raftfs_tls_days_left_min }}"
   installed: "{{ raftfs_seen.credentials | default({}) }}"
   root_tokens: "{{ raftfs_seen.configured.root_tokens | default([]) }}"
+  needs_backup_key: "{{ 'raftfs_nodes' in group_names and not raftfs_backup_recipients
+    and 'backup_recipients' not in raftfs_node_settings }}"
+  backup_recipients: "{{ raftfs_seen.configured.backup_recipients | default([]) }}"
   mount_grant: "{{ raftfs_mount_grant.role }}:{{ raftfs_mount_grant.prefix }}"
   is_prometheus: "{{ 'raftfs_prometheus' in group_names }}"
   prometheus_tokens: "{{ (raftfs_prometheus_digest.stdout | default('')).split()[:1] }}"

@@ -1,7 +1,7 @@
 """One backup, validated and opened for reading, whatever its format."""
 
 from collections import defaultdict
-from collections.abc import Container, Generator
+from collections.abc import Generator
 from itertools import groupby
 
 import msgspec
@@ -81,22 +81,17 @@ class BackupContents:
 
     def _decode_documents(self, documents: dict[str, str]) -> None:
         self.configuration = decode_configuration(documents.get("configuration", "").encode(), self.omissions)
+        self.omissions.extend(decode_omissions(documents.get("omissions", ""), self._name))
         try:
-            self.omissions.extend(msgspec.json.decode(documents.get("omissions", "[]"), type=list[Omission]))
             if "secrets" in documents:
                 self.secrets = SealedSecrets.model_validate_json(documents["secrets"])
-        except msgspec.MsgspecError, ValidationError:
+        except ValidationError:
             raise CorruptData(f"the manifest of backup {self._name} has an invalid document") from None
 
     @property
     def counters(self) -> Counters:
         """The highest revision and fencing token that the backed-up cluster is known to have used."""
         return self.configuration.counters or Counters(revision=self.header.revision)
-
-    def describe_gaps(self, ignored: Container[str] = ()) -> list[str]:
-        """Return notes on what the backup lacks, except for the ``ignored`` kinds."""
-        notes = Omissions(one for one in self.omissions if one.what not in ignored).lines("not in the backup: ")
-        return [format_1.LIMITS_NOTE, *notes] if self.header.format == 1 else notes
 
     def snapshot_records(self) -> list[SnapshotRecord]:
         """Return the snapshots whose trees the backup has, oldest first."""
@@ -128,3 +123,11 @@ class BackupContents:
 
     def close(self) -> None:
         self.snapshots.close()
+
+
+def decode_omissions(document: str, name: str) -> list[Omission]:
+    """Raises CorruptData."""
+    try:
+        return msgspec.json.decode(document or "[]", type=list[Omission])
+    except msgspec.MsgspecError:
+        raise CorruptData(f"the manifest of backup {name} has an invalid document") from None

@@ -50,7 +50,8 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
     """The first line of a manifest. The backup holds the tree at ``revision``. ``bookmark`` is the store's position
     (revision and timeline) at the start of the backup, by which the next backup detects a rollback; older releases omit
     it. ``history`` is shared by all backups between two rollbacks. ``created_ms`` is by the backup machine's clock.
-    ``cursor``: where the next backup continues in the cluster's list of changes without an event."""
+    ``cursor``: where the next backup continues in the cluster's list of changes without an event.
+    ``rechecks_former``: the section ``rechecks`` has the paths with versions of former buckets."""
 
     format: int
     cluster_id: str
@@ -60,6 +61,7 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
     history: str = ""
     bookmark: tuple[int, str | None] | None = None
     cursor: str | None = None
+    rechecks_former: bool = False
 
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):

@@ -12,6 +12,7 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
 from raftfs.common import encryption
+from raftfs.copying.backup.gaps import WITHOUT_SECRETS
 from raftfs.copying.portable.configuration import (
     SECTIONS,
     decode_configuration,
@@ -25,11 +26,14 @@ from raftfs.copying.portable.permissions import is_admin
 from raftfs.errors import Forbidden, InvalidRequest
 from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SealedSecrets
 
-_NO_RECIPIENT: Final = "no key to encrypt secrets to; set backup_recipients on the nodes, or pass --recipient"
+_NO_RECIPIENT: Final = (
+    "no key to encrypt secrets to; create one with `raftfs backup keygen`, and set backup_recipients on the nodes or "
+    "pass --recipient. To leave them out, pass --no-secrets"
+)
 
 
 async def read_sealed_configuration(
-    client: AsyncClient, recipients: Sequence[str], omissions: Omissions
+    client: AsyncClient, recipients: Sequence[str], omissions: Omissions, *, with_secrets: bool
 ) -> tuple[Configuration, SealedSecrets | None]:
     """Return the configuration without its secrets, and the encrypted secrets if there is a key for them. Raises
     Forbidden if ``recipients`` are given, but the client may not read the secrets."""
@@ -37,13 +41,14 @@ async def read_sealed_configuration(
         whole = await read_configuration(client, omissions, SECTIONS)
         plain, _ = split_secrets(whole)
         return plain, _seal(select_sections(whole, ADMIN_SECTIONS), recipients)
-    sealed = await _fetch_from_node(client)
+    sealed = await _fetch_from_node(client) if with_secrets else None
     sections = [section for section in SECTIONS if section not in ADMIN_SECTIONS]
     if sealed is not None:
         return await read_configuration(client, omissions, sections), sealed
     if await is_admin(client):
         sections.append("bindings")  # they are not secret
-    return await read_configuration(client, omissions, sections, unrequested_reason=_NO_RECIPIENT), None
+    reason = _NO_RECIPIENT if with_secrets else WITHOUT_SECRETS
+    return await read_configuration(client, omissions, sections, unrequested_reason=reason), None
 
 
 def _seal(secrets: Configuration, recipients: Sequence[str]) -> SealedSecrets:

@@ -43,6 +43,7 @@ from raftfs.copying.backup.creating.cluster_export import ClusterExport
 from raftfs.copying.backup.creating.lineage import EarlierBackup, find_base_backup
 from raftfs.copying.backup.creating.snapshot_backup import SnapshotBackup
 from raftfs.copying.backup.creating.version_backup import UNREADABLE, VersionBackup
+from raftfs.copying.backup.gaps import describe_expected, describe_missing
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.backup.progress_snapshots import is_temporary
 from raftfs.copying.backup.result import Created
@@ -61,18 +62,21 @@ _CORRUPT_BASE: Final = "the manifest of the previous backup is corrupt; run `raf
 _PRUNED: Final = "the cluster no longer retains the list of changes since the previous backup"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class BackupOptions:
-    recipients: list[str]
+    """The arguments of ``create``. Raises InvalidRequest."""
+
+    recipients: Sequence[str]
+    secrets: bool
+    former_versions: bool
     report: ProgressCallback | None
     concurrency: int
-    full: bool
+    full: bool = False
 
-    @classmethod
-    def checked(
-        cls, recipients: Sequence[str], report: ProgressCallback | None, concurrency: int, *, full: bool = False
-    ) -> BackupOptions:
-        return cls([encryption.check_recipient(text) for text in recipients], report, concurrency, full)
+    def __post_init__(self) -> None:
+        self.recipients = [encryption.check_recipient(text) for text in self.recipients]
+        if self.recipients and not self.secrets:
+            raise InvalidRequest("a backup without secrets takes no recipients")
 
 
 class BackupRun:
@@ -123,7 +127,8 @@ class BackupRun:
             new_objects=self._saver.new_objects,
             new_bytes=self._saver.new_bytes,
             diverged=bool(earlier) and self._parent is None,
-            notes=tuple(self._omissions.lines("not included: ")),
+            notes=describe_expected(self._omissions, "not included: "),
+            missing=describe_missing(self._omissions, "not included: "),
             snapshots=self._snapshots,
             recipients=tuple(self._recipients),
             unreadable=sum(one.count for one in self._omissions if one.reason == UNREADABLE),
@@ -161,6 +166,7 @@ class BackupRun:
             history=history,
             bookmark=(mark.revision, mark.timeline),
             cursor=cursor,
+            rechecks_former=True,
         )
 
     async def _check_not_diverged(self, mark: Bookmark) -> None:
@@ -175,7 +181,7 @@ class BackupRun:
     async def _back_up_everything(self, writer: ManifestWriter) -> None:
         # The configuration has no revisions, so it is read as soon as possible after the revision was chosen.
         configuration, secrets = await read_sealed_configuration(
-            self._client, self._options.recipients, self._omissions
+            self._client, self._options.recipients, self._omissions, with_secrets=self._options.secrets
         )
         snapshots = [
             one for one in configuration.snapshots or () if one.revision <= self._revision and not is_temporary(one)
@@ -201,7 +207,7 @@ class BackupRun:
         if self._parent is None:
             self._full_reason = _DIVERGED
             return None
-        if self._parent.header.cursor is None:
+        if not self._parent.header.rechecks_former:
             self._full_reason = _OLD_BASE
             return None
         assert isinstance(self._target, BackupDirectory)
@@ -261,7 +267,8 @@ class BackupRun:
             versions = open_section("versions")
             rechecks = open_section("rechecks")
             await self._back_up_tree(export.entries(changed), tree.add)
-            await VersionBackup(export, self._saver, versions, rechecks, omissions).add(changed)
+            version_backup = VersionBackup(export, self._saver, versions, rechecks, omissions)
+            await version_backup.add(changed, wants_former=self._options.former_versions)
             lines: list[BodyLine] = []
             for section in (tree, versions, rechecks):
                 lines += await run_in_thread(section.finish)

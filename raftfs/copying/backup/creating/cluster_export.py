@@ -88,14 +88,18 @@ class ClusterExport(NamedTuple):
                     async with aclosing(self._histories_below(one.path)) as histories:
                         async for history in histories:
                             yield history
-                elif one.path in found and found[one.path].versions and not is_plain_file(found[one.path]):
-                    yield found[one.path]
+                elif (single := found.get(one.path)) and _has_more_than_a_file(single):
+                    yield single
 
     def _histories_below(self, top: str) -> AsyncGenerator[KeyHistory]:
         after = None if top == paths.ROOT else top
         return export_versions(
-            self.client, top, revision=self.revision, after=after, chunks=True, data_since=self.data_since
+            self.client, top, revision=self.revision, after=after, former=True, chunks=True, data_since=self.data_since
         )
+
+
+def _has_more_than_a_file(history: KeyHistory) -> bool:
+    return bool(history.former or (history.versions and not is_plain_file(history)))
 
 
 def _batches(ranges: Iterable[KeyRange]) -> Iterator[list[KeyRange]]:

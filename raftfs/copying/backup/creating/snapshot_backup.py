@@ -25,7 +25,8 @@ from raftfs.copying.backup.changed_paths import ChangedPaths, add_reported_chang
 from raftfs.copying.backup.creating.base_backup import BaseBackup, SnapshotSection
 from raftfs.copying.backup.creating.chunk_saver import ChunkSaver, FileData
 from raftfs.copying.backup.creating.cluster_export import ClusterExport
-from raftfs.copying.backup.creating.version_backup import DELETED, UNREADABLE
+from raftfs.copying.backup.creating.version_backup import UNREADABLE
+from raftfs.copying.backup.gaps import DELETED
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
 from raftfs.models.configuration import SnapshotRecord

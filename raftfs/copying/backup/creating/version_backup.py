@@ -1,7 +1,8 @@
 """Adds the noncurrent versions and delete markers to a backup, and the locks of all versions.
 
 What is deleted while the backup runs is left out. So is what the cluster cannot read, because a lost old version must
-not leave the current files without a backup.
+not leave the current files without a backup. So are the versions that a renamed or removed bucket has left beneath a
+new one of its name, because a restore would show them to the new one's clients.
 """
 
 from contextlib import aclosing
@@ -11,11 +12,13 @@ import msgspec
 
 from raftfs import limits
 from raftfs.client.threads import run_in_thread
+from raftfs.common.buckets import NULL_ID
 from raftfs.copying.backup.archive.manifest import RecheckLine, VersionLine
 from raftfs.copying.backup.archive.segments import SectionWriter
 from raftfs.copying.backup.changed_paths import ChangedPaths
 from raftfs.copying.backup.creating.chunk_saver import ChunkSaver, FileData
 from raftfs.copying.backup.creating.cluster_export import ClusterExport
+from raftfs.copying.backup.gaps import DELETED, WITHOUT_FORMER_VERSIONS
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_export import read_histories
 from raftfs.copying.portable.version_plan import match_versions
@@ -39,8 +42,11 @@ _READ_ERRORS: Final = (
     Pruned,
     RangeNotSatisfiable,
 )
-DELETED: Final = "deleted during the backup"
 UNREADABLE: Final = "the cluster cannot read the data; run `raftfs doctor`"
+_FORMER: Final = (
+    "an earlier bucket has left them under this name, which a new bucket now uses; give that one another name, delete "
+    "them with `raftfs history delete`, or pass --no-former-versions"
+)
 
 
 class VersionBackup:
@@ -62,11 +68,18 @@ class VersionBackup:
         self._omissions = omissions
         self._last_recheck = ""
 
-    async def add(self, changed: ChangedPaths) -> None:
+    async def add(self, changed: ChangedPaths, *, wants_former: bool) -> None:
         batch: list[StoredVersion] = []
         batch_bytes = 0
         async with aclosing(self._export.histories(changed)) as histories:
             async for history in histories:
+                if history.former:
+                    reason = _FORMER if wants_former else WITHOUT_FORMER_VERSIONS
+                    self._omissions.add("version", reason, history.path, count=history.former)
+                    await self._add_batch(batch)  # first, because the rechecks are sorted
+                    await run_in_thread(self._recheck, history.path)
+                    batch = []
+                    batch_bytes = 0
                 for version in history.versions:
                     batch.append(version)
                     batch_bytes += len(version.data or b"")
@@ -95,6 +108,8 @@ class VersionBackup:
     def _write_lines(self, batch: list[StoredVersion]) -> None:
         for version in batch:
             record = version.record
+            if version.stored_id not in (None, NULL_ID):
+                record = msgspec.structs.replace(record, version_id=version.stored_id)
             line = VersionLine(msgspec.structs.replace(record, chunks=[]), self._saver.locate(record.chunks))
             self._versions.add([(record.path, line)])
             if version.is_transient:

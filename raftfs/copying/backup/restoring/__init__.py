@@ -1,5 +1,6 @@
-"""The three kinds of restore: a whole cluster (``cluster_restore``), a missing bucket (``bucket_restore``), and paths
-of a cluster that is in use (``path_restore``).
+"""Restores. ``complete_restore`` brings back a scope with its versions, IDs and times: a whole backup in an empty
+cluster (``cluster_scope``), or a bucket that a cluster lacks (``bucket_scope``). Everywhere else, ``file_restore``
+writes the current files as new versions.
 
-Start reading at ``cluster_restore``.
+Start reading at ``complete_restore``.
 """

@@ -7,6 +7,7 @@ from raftfs.common import paths
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.format_1 import build_bucket_record
 from raftfs.copying.backup.archive.manifest import DirectoryLine
+from raftfs.copying.backup.gaps import OUTSIDE_BUCKET
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable.configuration import NOUNS
 from raftfs.copying.portable.omissions import Omissions
@@ -33,7 +34,7 @@ def bucket_configuration(
         present = {one.key for one in getattr(cluster, section) or ()}
         for record in getattr(whole, section) or ():
             if record.path == paths.ROOT and record.key not in present:
-                omissions.add(NOUNS[section], "it applies to the whole cluster", record.path)
+                omissions.add(NOUNS[section], OUTSIDE_BUCKET, record.path)
     return Configuration(
         buckets=found_buckets,
         locks=_relocate(whole.locks, root),

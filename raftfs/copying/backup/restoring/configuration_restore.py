@@ -2,17 +2,17 @@
 
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.copying.backup.archive.contents import BackupContents
-from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, Change, records_by_key
+from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, Change
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.models.configuration import Configuration, Section
+from raftfs.models.configuration import Configuration
 
 
 async def restore_access(client: AsyncClient, secrets: Configuration, omissions: Omissions) -> list[str]:
@@ -51,13 +51,6 @@ def omit_secrets(contents: BackupContents, reason: str, omissions: Omissions) ->
     for section, count in (contents.secrets.counts if contents.secrets else {}).items():
         if getattr(contents.configuration, section, None) is None:
             omissions.add(NOUNS.get(section, section), reason, count=count)
-
-
-def omit_sections(
-    configuration: Configuration, sections: Collection[Section], reason: str, omissions: Omissions
-) -> None:
-    for section in sections:
-        omissions.add(NOUNS[section], reason, count=len(records_by_key(configuration, section) or ()))
 
 
 def _list_some(names: list[str]) -> str:

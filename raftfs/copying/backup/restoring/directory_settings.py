@@ -13,10 +13,10 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, Versioning
-from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import DirectoryLine, FileLine, VersionLine
 from raftfs.copying.backup.locks import add_protection, missing_protection
-from raftfs.copying.backup.restoring.version_restore import describe_missing_locks, lock_in_force
+from raftfs.copying.backup.restoring.job import RestoreJob
+from raftfs.copying.backup.restoring.version_restore import lock_in_force
 from raftfs.copying.backup.tree_comparison import BackupClusterPair, Root, current_tree, matches_backup
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import Forbidden, InvalidRequest, NotFound, ObjectLocked, TooLarge
@@ -34,12 +34,11 @@ class _Bucket(NamedTuple):
 
 
 class BucketSettingsRestorer:
-    """A bucket that exists keeps its configuration. Only a full restore adds the settings that it lacks."""
+    """A bucket that exists keeps its configuration."""
 
-    def __init__(self, client: AsyncClient, omissions: Omissions, *, is_full: bool) -> None:
+    def __init__(self, client: AsyncClient, omissions: Omissions) -> None:
         self._client = client
         self._omissions = omissions
-        self._is_full = is_full
         self._buckets: dict[str, _Bucket] = {}
 
     def preview(self, path: str, line: DirectoryLine, present: TreeEntry | None) -> None:
@@ -48,19 +47,16 @@ class BucketSettingsRestorer:
             return
         self._buckets[path] = _Bucket(line, present)
 
-    async def restore(self, *, with_authors: bool) -> None:
-        """Create the buckets that have a configuration. ``with_authors``: record the authors from the backup."""
+    async def restore(self) -> None:
+        """Create the buckets that have a configuration."""
         for path, bucket in self._buckets.items():
             if not (settings := await self._settings_to_add(path, bucket)):
                 continue
             tx = Transaction()
             tx.mkdir(path, exist_ok=True)
             tx.set_metadata(path, settings)
-            if with_authors:
-                tx._attribute_to(bucket.line.author)
             await self._client._commit(tx)
-            if not with_authors:  # a transaction ignores the settings if the directory exists already
-                await self._client.set_metadata(path, settings)
+            await self._client.set_metadata(path, settings)  # a transaction ignores them if the directory exists
 
     async def _settings_to_add(self, path: str, bucket: _Bucket) -> dict[str, str | None]:
         present = {} if bucket.present is None else bucket.present.metadata
@@ -69,7 +65,7 @@ class BucketSettingsRestorer:
             wanted = bucket.line.metadata.get(key)
             if not wanted or wanted == present.get(key):
                 continue
-            if key in present or not (self._is_full or bucket.present is None):
+            if bucket.present is not None:
                 self._omissions.add("bucket setting", _KEPT, f"{name} of {path}")
                 continue
             try:
@@ -85,34 +81,23 @@ class BucketSettingsRestorer:
 
 
 class SettingsRestorer:
-    """Restores the settings of the directories in ``roots``, and the locks of their current files. ``object_lock`` is
-    None if the user has not chosen."""
+    """Restores the settings of the directories in ``roots``, and the locks of their current files."""
 
-    def __init__(
-        self,
-        client: AsyncClient,
-        contents: BackupContents,
-        roots: list[Root],
-        omissions: Omissions,
-        *,
-        object_lock: bool | None,
-        is_full: bool,
-    ) -> None:
-        self._client = client
+    def __init__(self, job: RestoreJob, roots: list[Root], omissions: Omissions) -> None:
+        contents = job.contents
+        self._client = job.client
         self._contents = contents
         self._roots = roots
         self._omissions = omissions
-        self._object_lock = object_lock
-        self._is_full = is_full
-        self._without_lock = describe_missing_locks(object_lock)
+        self._object_lock = job.object_lock
+        self._without_lock = job.why_no_locks
         self._policy_paths = {one.path for one in contents.configuration.history_policies or ()}
         self._new_directories = set[str]()  # those with a history policy
         self.notes: list[str] = []
 
     def preview(self, pair: BackupClusterPair) -> None:
         """Take note of an entry that is about to be restored. An existing directory keeps its history policy."""
-        is_new = self._is_full or pair.in_cluster is None
-        if is_new and pair.in_backup is not None and pair.in_backup.path in self._policy_paths:
+        if pair.in_cluster is None and pair.in_backup is not None and pair.in_backup.path in self._policy_paths:
             self._new_directories.add(pair.path)
 
     def locked_files(self) -> Iterator[tuple[str, VersionLine]]:

@@ -1,5 +1,4 @@
-"""Restores files with ordinary writes, as new versions: selected paths, or a whole tree into a cluster or with a
-token that cannot take the original versions.
+"""Restores the current files of selected paths with ordinary writes, as new versions, and then their settings.
 
 All conflicts with existing files are detected before the first write. Files that already match the backup count as
 restored, so an interrupted restore can be resumed by running it again.
@@ -7,28 +6,27 @@ restored, so an interrupted restore can be resumed by running it again.
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, closing, suppress
-from typing import Final, Literal, TypeAlias
+from typing import Final, TypeAlias
 
 from raftfs import limits
-from raftfs.client import AsyncClient
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.checksums import restated_checksums
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.progress import Tally
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.client.threads import run_in_thread
-from raftfs.common import paths
 from raftfs.common.disk.file_attributes import MTIME, TIMES, undo_inherited
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.chunk_reader import BackupFileBody
-from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.copying.backup.pin import pinned_revision
-from raftfs.copying.backup.restoring.directory_settings import BucketSettingsRestorer
+from raftfs.copying.backup.restoring.directory_settings import BucketSettingsRestorer, SettingsRestorer
+from raftfs.copying.backup.restoring.job import RestoreJob
+from raftfs.copying.backup.restoring.version_restore import warn_of_compliance_mode
 from raftfs.copying.backup.tree_comparison import (
     BackupClusterPair,
     Mismatches,
@@ -39,6 +37,7 @@ from raftfs.copying.backup.tree_comparison import (
     own_metadata,
     pair_with_cluster,
 )
+from raftfs.copying.portable.configuration_writer import skip_counters
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import (
     AlreadyExists,
@@ -49,83 +48,54 @@ from raftfs.errors import (
     PreconditionFailed,
     RaftfsError,
 )
-from raftfs.models import RetentionMode
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
-
-Existing = Literal["refuse", "replace", "skip"]
-"""The treatment of a file that exists and differs from the backup."""
+_ONLY_COMPLETE: Final = "only a complete restore includes that"
 
 _Batch: TypeAlias = list[tuple[BackupClusterPair, EntryLine]]
 """Paths to restore, each with its entry in the backup."""
 
 
 class FileRestore:
-    """Restores the ``roots`` of the tree that ``read_tree`` yields. With ``is_full``, the cluster must have nothing
-    else. ``keeps_authors`` requires ``admin:/``."""
+    """Restores the ``roots`` of the current tree, or of the snapshot at ``snapshot_revision``."""
 
-    def __init__(
-        self,
-        client: AsyncClient,
-        contents: BackupContents,
-        read_tree: Callable[[], Generator[EntryLine]],
-        roots: list[Root],
-        omissions: Omissions,
-        *,
-        existing: Existing,
-        is_full: bool,
-        keeps_authors: bool,
-    ) -> None:
-        self._client = client
-        self._info = contents.info
-        self._chunk_reader = contents.chunks
-        self._read_tree = read_tree
+    def __init__(self, job: RestoreJob, roots: list[Root], snapshot_revision: int | None, *, is_admin: bool) -> None:
+        self._job = job
+        self._client = job.client
+        self._contents = job.contents
+        self._chunk_reader = job.contents.chunks
+        self._existing = job.existing
         self._roots = roots
-        self._omissions = omissions
-        self._existing = existing
-        self._is_full = is_full
-        self._may_keep_authors = keeps_authors
-        self._keeps_authors = False  # only if there are any, because it takes transactions
+        self._snapshot_revision = snapshot_revision
+        self._is_admin = is_admin
+        self.omissions = Omissions()  # not those of the job: only the files were requested
         self._batch_limit = BatchLimit()
-        self._buckets = BucketSettingsRestorer(client, omissions, is_full=is_full)
-        # The cluster's directories with object lock, whose metadata is kept, and the modes of their default retentions.
-        self._locked_directories: dict[str, RetentionMode | None] = {}
+        self._buckets = BucketSettingsRestorer(job.client, self.omissions)
+        self._settings = SettingsRestorer(job, roots, self.omissions)
+        self._locked_directories = set[str]()  # the cluster's directories with object lock, whose metadata is kept
         self._has_directory_times = False
+        self._has_version_ids = False
         self._files = 0  # to restore
+        self._size = 0
         self._corrupt = UnreadableFiles()  # those whose data in the backup is corrupt or missing
-        self.size = 0
-        self.written = 0
-        self.same = 0
-        self.skipped = 0
 
-    async def run(
-        self,
-        preview: Callable[[BackupClusterPair], None],
-        prepare: Callable[[], Awaitable[None]],
-        report: ProgressCallback | None,
-        concurrency: int,
-    ) -> StoreRevision:
-        """Restore and verify the files, and return the revision at which they were verified. ``preview`` is called for
-        each entry, and then ``prepare`` before the first write."""
-        self._locked_directories = {one.path: one.mode for one in await self._client.admin.retention.show_all()}
+    async def run(self, before_writing: Callable[[], Awaitable[None]]) -> None:
+        """``before_writing`` is called once it is known that no existing file conflicts with the backup."""
+        self._locked_directories = {one.path for one in await self._client.admin.retention.show_all()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
-            revisions = [await self._check_conflicts(top, target, pinned, preview) for top, target in self._roots]
-            await prepare()
-            await self._buckets.restore(with_authors=self._keeps_authors)
-            if self._keeps_authors:
-                await self._restore_directories_first(revisions[0])
-            tally = Tally(report, self.size, self._files)
-            for (top, target), revision in zip(self._roots, revisions, strict=True):
-                await self._restore_subtree(top, target, revision, tally, concurrency)
-        if self._has_directory_times:
-            for (top, target), revision in zip(self._roots, revisions, strict=True):
-                await self._restore_directory_times(top, target, revision)
-        reached = StoreRevision(0)
-        for top, target in self._roots:
-            reached = await self._verify_restored_subtree(top, target)
+            revisions = {root: await self._check_conflicts(root, pinned) for root in self._roots}
+            await before_writing()
+            await self._prepare()
+            tally = Tally(self._job.report, self._size, self._files)
+            for root, revision in revisions.items():
+                await self._restore_subtree(root, revision, tally)
+        for root, revision in revisions.items():
+            if self._has_directory_times:
+                await self._restore_directory_times(root, revision)
+            await self._verify_restored_subtree(root)
         try:
             self._corrupt.raise_if_any()
         except RaftfsError as error:
@@ -134,85 +104,78 @@ class FileRestore:
                 "with an intact copy of this backup, or restore these paths from another backup"
             )
             raise
-        return reached
+        await self._settings.restore(self._job.concurrency)
+        await run_in_thread(self._report_omitted_parts)
+        self._job.size += self._size
+        self._job.notes += [*self.omissions.lines("not restored: "), *self._settings.notes]
+
+    def _report_omitted_parts(self) -> None:
+        for quota in self._contents.configuration.quotas or ():
+            if any(root.relocate(quota.path) for root in self._roots):
+                self.omissions.add("quota", _ONLY_COMPLETE, quota.path)
+        for history in self._contents.histories():
+            path = history[0].path
+            if any(root.relocate(path) for root in self._roots):
+                count = sum(not line.record.is_current for line in history)
+                self.omissions.add("old version", _ONLY_COMPLETE, path, count=count)
 
     # Checking for conflicts
 
-    async def _check_conflicts(
-        self, top: str, target: str, revision: StoreRevision | None, preview: Callable[[BackupClusterPair], None]
-    ) -> StoreRevision:
-        """Reject the restore if existing entries at ``target`` conflict with the backup. Compare at ``revision`` (by
+    async def _check_conflicts(self, root: Root, revision: StoreRevision | None) -> StoreRevision:
+        """Reject the restore if existing entries at the target conflict with the backup. Compare at ``revision`` (by
         default the current one), and return the revision that was used."""
         if revision is None:
             revision = await self._client.revision()
         cluster = RemoteTree(self._client, revision)
         conflicts = Mismatches()
         is_in_backup = False
-        async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
+        async with aclosing(self._iter_pairs(root, cluster)) as pairs:
             async for pair in pairs:
                 if pair.in_backup is not None:
                     is_in_backup = True
                     self._take_note_of(pair, pair.in_backup)
-                    preview(pair)
                 if (fault := await self._describe_restore_conflict(pair, cluster)) is not None:
                     conflicts.add(f"{pair.path} {fault}")
         if not is_in_backup:
-            raise NotFound(f"backup {self._info.name} does not contain {top}")
-        if conflicts.count and self._is_full:
-            raise Conflict(f"the cluster is not empty: {conflicts}. Nothing was written", outcome="not_applied")
+            raise NotFound(f"backup {self._contents.info.name} does not contain {root.top}")
         if conflicts.count:
             raise AlreadyExists(f"{conflicts}. Nothing was written", outcome="not_applied")
         return cluster.revision
 
     def _take_note_of(self, pair: BackupClusterPair, item: EntryLine) -> None:
-        if item.author is not None and self._may_keep_authors:
-            self._keeps_authors = True
-        elif item.author is not None and self._is_full:
-            self._omissions.add("author", "that requires admin:/", pair.path)
+        self._settings.preview(pair)
         if isinstance(item, DirectoryLine):
             self._buckets.preview(pair.path, item, pair.in_cluster)
             self._has_directory_times |= MTIME in item.metadata
         else:
             self._files += 1
-            self.size += item.size
+            self._size += item.size
+            self._has_version_ids |= item.version_id is not None
+            if item.version_id is not None and pair.in_cluster is None:
+                self.omissions.add("S3 version ID", "the restored file is a new version", pair.path)
 
     async def _describe_restore_conflict(self, pair: BackupClusterPair, cluster: RemoteTree) -> str | None:
         item, existing = pair.in_backup, pair.in_cluster
-        if existing is None:
-            if self._is_full and self._locked_directories:
-                self._reject_default_retention(pair.path)
-            return None
-        if item is None and not self._is_full:
+        if item is None or existing is None:
             return None
         if isinstance(item, DirectoryLine) and existing.type == "directory":
-            if not self._is_full or pair.path in self._locked_directories:
-                return None
-        elif isinstance(item, FileLine) and existing.type == "file" and self._existing != "refuse":
+            return None
+        if isinstance(item, FileLine) and existing.type == "file" and self._existing != "refuse":
             return None
         return await describe_conflict(self._client, pair, cluster.revision)
 
-    def _reject_default_retention(self, path: str) -> None:
-        for directory in paths.ancestors(path):
-            if self._locked_directories.get(directory):
-                raise Conflict(
-                    f"the default retention of {directory} would lock the files of an unfinished restore: remove it "
-                    f"with `raftfs retention default {directory} none`. Nothing was written",
-                    outcome="not_applied",
-                )
-
     # Writing
 
-    async def _restore_directories_first(self, revision: StoreRevision) -> None:
-        """Create the directories in order. One that a file created as its parent would get that file's author."""
-        async with aclosing(self._iter_pairs("/", "/", RemoteTree(self._client, revision))) as pairs:
-            missing = (one async for one in pairs if isinstance(one.in_backup, DirectoryLine) and not one.in_cluster)
-            async for batch in _iter_batches(missing, self._batch_limit):
-                await self._client._commit(self._build_transaction(batch))
+    async def _prepare(self) -> None:
+        if self._job.object_lock:
+            await run_in_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
+        # Applications may have stored the lost cluster's revisions as ETags, and as the version IDs of older gateways.
+        if self._is_admin and self._has_version_ids and await self._client.revision() < self._contents.info.revision:
+            await skip_counters(self._client, self._contents.counters, self.omissions)
+        await self._buckets.restore()
 
-    async def _restore_subtree(
-        self, top: str, target: str, revision: StoreRevision, tally: Tally, concurrency: int
-    ) -> None:
-        pairs = self._iter_pairs(top, target, RemoteTree(self._client, revision))
+    async def _restore_subtree(self, root: Root, revision: StoreRevision, tally: Tally) -> None:
+        pairs = self._iter_pairs(root, RemoteTree(self._client, revision))
         async with aclosing(pairs), aclosing(_iter_batches(pairs, self._batch_limit)) as batches:
             lock = asyncio.Lock()
 
@@ -227,7 +190,7 @@ class FileRestore:
                         size, files = (item.size, 1) if isinstance(item, FileLine) else (0, 0)
                         tally.add(pair.path, size, files)
 
-            workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
+            workers = min(self._job.concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
             await for_each(range(workers), work, workers)
 
     async def _restore_batch(self, batch: _Batch, revision: StoreRevision) -> None:
@@ -235,21 +198,19 @@ class FileRestore:
         missing: _Batch = []
         for pair, item in batch:
             if pair.in_cluster is not None and await matches_backup(self._client, pair, revision):
-                self.same += 1
+                self._job.same += 1
             elif self._should_keep_existing(pair):
-                self.skipped += 1
+                self._job.skipped += 1
             else:
                 missing.append((pair, item))
         if len(missing) < 2 or not await self._try_write_together(missing):
             for pair, item in missing:
                 await self._restore_entry(pair, item)
-        self.written += len(missing)
+        self._job.written += len(missing)
 
     async def _restore_entry(self, pair: BackupClusterPair, item: EntryLine) -> None:
         try:
-            if self._keeps_authors:
-                await self._restore_with_author(pair, item)
-            elif isinstance(item, DirectoryLine):
+            if isinstance(item, DirectoryLine):
                 await self._restore_directory(pair, item)
             else:
                 await self._restore_file(pair, item)
@@ -313,16 +274,7 @@ class FileRestore:
                 changes |= restated_checksums(item.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
-            if self._keeps_authors:
-                tx._attribute_to(item.author)
         return tx
-
-    async def _restore_with_author(self, pair: BackupClusterPair, item: EntryLine) -> None:
-        """Write one entry in a transaction, because no other request can carry an author."""
-        try:
-            await self._client._commit(await run_in_thread(self._build_transaction, [(pair, item)]))
-        except (AlreadyExists, PreconditionFailed) as error:
-            raise _changed_during_restore(pair.path, error) from None
 
     async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
         if pair.in_cluster is None:
@@ -355,11 +307,11 @@ class FileRestore:
         except (AlreadyExists, PreconditionFailed) as error:
             raise _changed_during_restore(pair.path, error) from None
 
-    async def _restore_directory_times(self, top: str, target: str, started: StoreRevision) -> None:
+    async def _restore_directory_times(self, root: Root, started: StoreRevision) -> None:
         """Set the mtimes again that the restore has set and then outdated, by adding entries to the directories."""
         tx = Transaction()
         cluster = await current_tree(self._client)
-        async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
+        async with aclosing(self._iter_pairs(root, cluster)) as pairs:
             async for pair in pairs:
                 item, present = pair.in_backup, pair.in_cluster
                 if not isinstance(item, DirectoryLine) or present is None or MTIME not in item.metadata:
@@ -375,18 +327,21 @@ class FileRestore:
 
     # Verification
 
-    async def _verify_restored_subtree(self, top: str, target: str) -> StoreRevision:
-        """Compare the restored ``target`` with the backup's ``top``; return the revision compared. Raises Conflict."""
+    async def _verify_restored_subtree(self, root: Root) -> None:
+        """Raises Conflict."""
         cluster = await current_tree(self._client)
         mismatches = Mismatches()
-        async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
+        async with aclosing(self._iter_pairs(root, cluster)) as pairs:
             async for pair in pairs:
                 expected = pair.in_backup is not None and not self._is_difference_expected(pair)
-                stray = pair.in_backup is None and self._is_full
-                if stray or (expected and not await matches_backup(self._client, pair, cluster.revision)):
+                if expected and not await matches_backup(self._client, pair, cluster.revision):
                     mismatches.add(pair.path)
-        mismatches.raise_after_restore()
-        return cluster.revision
+        if mismatches.count:
+            raise Conflict(
+                "these paths differ from the backup after the restore, so another client is writing to the "
+                f"cluster: {mismatches}"
+            )
+        self._job.revision = cluster.revision
 
     def _is_difference_expected(self, pair: BackupClusterPair) -> bool:
         """Return True if this restore deliberately leaves the entry different from the backup."""
@@ -398,9 +353,10 @@ class FileRestore:
             isinstance(pair.in_backup, DirectoryLine) and bool(own_metadata(pair.path, pair.in_cluster.metadata))
         )
 
-    async def _iter_pairs(self, top: str, target: str, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
-        with closing(self._read_tree()) as tree:
-            async with aclosing(pair_with_cluster(tree, Root(top, target), cluster)) as pairs:
+    async def _iter_pairs(self, root: Root, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
+        with closing(self._contents.entries(self._snapshot_revision)) as lines:
+            tree = (line.with_current_mtime() if isinstance(line, DirectoryLine) else line for line in lines)
+            async with aclosing(pair_with_cluster(tree, root, cluster)) as pairs:
                 async for pair in pairs:
                     yield pair
 

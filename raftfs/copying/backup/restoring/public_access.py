@@ -4,19 +4,19 @@ A cluster that is in use may have ended it since the backup. So any other restor
 backup had public.
 """
 
+import json
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
-from raftfs.client import AsyncClient
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
-from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import EntryLine
+from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable.configuration import ignores_public_acls
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.models.bucket_policy import with_bucket_name
+from raftfs.models.bucket_policy import list_statements, with_bucket_name
 from raftfs.models.configuration import Configuration, PublicShareRecord
 
 
@@ -30,15 +30,31 @@ def describe_exposure(target: str, wanted: Configuration, cluster: Configuration
         f"the {_noun(share)} of {share.path} would publish restored files: remove it with "
         f"`raftfs share delete {share.share_name}`"
         for share in cluster.public_shares or ()
-        if (share.path == paths.ROOT or paths.is_inside(share.path, target)) and _access(share) not in allowed
+        if share.path == paths.ROOT or paths.is_inside(share.path, target)
+        if _access(share) not in allowed and _allows_anything(share)
     ]
 
 
-async def describe_left_private(
-    client: AsyncClient, contents: BackupContents, roots: Sequence[Root], snapshot_revision: int | None
-) -> list[str]:
+def select_denials(configuration: Configuration, bucket_paths: Container[str]) -> Configuration:
+    """Return the policies of these buckets with only their ``Deny`` statements, which must precede the files' ACLs."""
+    denials = []
+    for share in configuration.public_shares or ():
+        if share.policy is not None and share.path in bucket_paths:
+            document = json.loads(share.policy)
+            document["Statement"] = [one for one in list_statements(document) if one["Effect"] == "Deny"]
+            if document["Statement"]:
+                denials.append(PublicShareRecord(path=share.path, policy=json.dumps(document, separators=(",", ":"))))
+    return Configuration(public_shares=denials)
+
+
+def _allows_anything(share: PublicShareRecord) -> bool:
+    return share.policy is None or any(one["Effect"] != "Deny" for one in list_statements(json.loads(share.policy)))
+
+
+async def describe_left_private(job: RestoreJob, roots: Sequence[Root], snapshot_revision: int | None) -> list[str]:
     """Return a note for each share and policy that applied to the ``roots``, and one for their ACLs."""
-    cluster = await read_configuration(client, Omissions(), ("public_shares",))
+    contents = job.contents
+    cluster = await read_configuration(job.client, Omissions(), ["public_shares"])
     present = {_access(one) for one in cluster.public_shares or ()}
     notes = []
     for share in contents.configuration.public_shares or ():

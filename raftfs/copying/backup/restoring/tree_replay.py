@@ -13,14 +13,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftfs import limits
-from raftfs.client import AsyncClient, Transaction
+from raftfs.client import Transaction
 from raftfs.client.progress import Tally
 from raftfs.common import buckets
-from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.format_1 import build_bucket_record
 from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, EntryLine, FileLine
+from raftfs.copying.backup.restoring.job import RestoreJob
+from raftfs.copying.backup.restoring.public_access import select_denials
 from raftfs.copying.backup.restoring.version_restore import add_history, as_version, report_lost_etags
-from raftfs.copying.portable.configuration_writer import prepare_for_data, write_snapshot
+from raftfs.copying.portable.configuration_writer import prepare_for_data, write_configuration, write_snapshot
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_plan import CurrentFiles
 from raftfs.copying.portable.version_writer import VersionWriter, WriteFailure
@@ -34,19 +35,12 @@ _REMOVALS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4
 class TreeReplay:
     """``on_failure`` receives the files of the current tree that cannot be written."""
 
-    def __init__(
-        self,
-        client: AsyncClient,
-        contents: BackupContents,
-        omissions: Omissions,
-        on_failure: Callable[[WriteFailure], None],
-        concurrency: int,
-    ) -> None:
-        self._client = client
-        self._contents = contents
-        self._omissions = omissions
+    def __init__(self, job: RestoreJob, on_failure: Callable[[WriteFailure], None]) -> None:
+        self._client = job.client
+        self._contents = job.contents
+        self._omissions = job.omissions
+        self._concurrency = job.concurrency
         self._on_failure = on_failure
-        self._concurrency = concurrency
         self._failed: dict[str, WriteFailure] = {}  # the paths at which the cluster differs from the last tree
 
     async def restore_snapshots(self, missing: Sequence[SnapshotRecord], *, is_empty: bool) -> None:
@@ -130,6 +124,8 @@ class TreeReplay:
             record = build_bucket_record(line, Omissions())
             records.append(record.model_copy(update={"versioning": versioning.get(line.path)}))
         await prepare_for_data(self._client, Configuration(buckets=records), Omissions(), replace=True)
+        denials = select_denials(self._contents.configuration, {line.path for line in lines})
+        await write_configuration(self._client, denials, Omissions(), replace=False, pause_rules=True)
 
     async def _remove_outdated_entries(self, older: int | None, newer: int) -> None:
         """Remove the entries that the tree ``newer`` lacks, or has with another type."""

@@ -1,31 +1,23 @@
 """Passes the files, versions and directories of a backup to the portable writer, which keeps their IDs and times."""
 
 import logging
-from collections.abc import AsyncGenerator, Iterable, Sequence
-from contextlib import aclosing
-from typing import Final
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
 from raftfs import limits
-from raftfs.client import AsyncClient
 from raftfs.client.threads import run_in_thread
-from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.wording import plural
 from raftfs.copying.backup.archive.chunk_reader import BackupChunkReader, BackupFileBody
 from raftfs.copying.backup.archive.manifest import BackupChunk, FileLine, VersionLine
+from raftfs.copying.backup.gaps import NO_ROOM_FOR_ETAG
 from raftfs.copying.backup.locks import missing_protection
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.portable.version_export import export_versions, pair_histories
 from raftfs.copying.portable.version_writer import Content, VersionWriter
-from raftfs.copying.portable.versions import KeyHistory, StoredVersion, VersionRecord
+from raftfs.copying.portable.versions import VersionRecord
 from raftfs.models import ObjectLock
 
 log = logging.getLogger(__name__)
-
-NOT_KEPT: Final = "neither a history policy nor a lock keeps it now"
-WITHOUT_LOCK: Final = "--no-object-lock was given"
-WITHOUT_HISTORY: Final = "--no-history was given"
 
 
 def as_version(line: FileLine) -> VersionLine:
@@ -53,28 +45,8 @@ async def add_history(
     await writer.add(path, records, read)
 
 
-async def pair_with_cluster_histories(
-    client: AsyncClient, histories: Iterable[list[VersionLine]], top: str
-) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
-    """Yield the history of each path at and below ``top``, in the backup and in the cluster."""
-
-    async def wanted() -> AsyncGenerator[KeyHistory]:
-        for history in histories:
-            versions = [StoredVersion(line.record, FileRevision(0), StoreRevision(0), 0) for line in history]
-            yield KeyHistory(history[0].path, versions)
-
-    async with aclosing(wanted()) as in_backup, aclosing(export_versions(client, top)) as in_cluster:
-        async for pair in pair_histories(in_backup, in_cluster):
-            yield pair
-
-
-def describe_missing_locks(object_lock: bool | None) -> str:
-    """Return why locks are left out. ``object_lock`` is None if the user has not chosen."""
-    return "see --object-lock" if object_lock is None else WITHOUT_LOCK
-
-
 def report_lost_etags(writer: VersionWriter, omissions: Omissions) -> None:
-    omissions.add("S3 ETag", "the file's metadata is too large to store it as well", count=writer.totals.lost_etags)
+    omissions.add("S3 ETag", NO_ROOM_FOR_ETAG, count=writer.totals.lost_etags)
 
 
 def lock_in_force(record: VersionRecord) -> ObjectLock | None:

@@ -99,6 +99,7 @@ def _version_json(one: ExportedVersion) -> dict[str, Any]:
             "is_marker": True,
             "is_hidden": one.is_hidden,
             "is_kept": one.is_kept,
+            "is_former": one.is_former,
             "version_id": one.marker.version_id or None,
         }
     assert one.file is not None
@@ -109,6 +110,7 @@ def _version_json(one: ExportedVersion) -> dict[str, Any]:
         "revision": stat.revision,
         "modified_ms": stat.modified_ms,
         "version_id": stat.version_id or None,
+        "stored_id": one.stored_id or None,
         "contents_revision": stat.contents_revision,
         "at": one.at,
         "is_kept": one.is_kept,

@@ -46,11 +46,13 @@ _cursor_decoder: Final = msgspec.msgpack.Decoder(_Cursor)
 class _Placeholder(Removal, frozen=True):
     """Stands for an entry of which only the position and the ID are exported."""
 
+    is_former: bool = False
+
 
 class ExportedVersion(msgspec.Struct, frozen=True):
     """A ``file`` version, or a delete ``marker``. ``at``: the revision at which the version is readable. ``ended_ms``
     is None for the current one. ``is_hidden``: the entry is no marker, and only takes up its position.
-    ``is_kept``: it has a row in ``kept_version``."""
+    ``is_kept``: it has a row in ``kept_version``. ``is_former`` and ``stored_id`` are as in the HTTP API."""
 
     position: int
     file: ExportedEntry | None = None
@@ -60,6 +62,8 @@ class ExportedVersion(msgspec.Struct, frozen=True):
     lock: ObjectLock | None = None
     is_hidden: bool = False
     is_kept: bool = False
+    is_former: bool = False
+    stored_id: str = ""
 
 
 class VersionExportPage(NamedTuple):
@@ -263,9 +267,13 @@ class VersionExport:
                 yield VersionSpan(current, position, None, None, False, self._shown)
                 if is_same:
                     continue
-            is_replaced = entry in replaced or entry in self._former_entries_of(path)
+            is_replaced = entry in replaced
+            is_former = not is_replaced and entry in self._former_entries_of(path)
             is_shown = is_versioned or entry.is_kept or entry in pending or self._lock_of(path, entry) is not None
-            if is_shown and not is_replaced:
+            if is_former:
+                is_protected = isinstance(entry, VersionSpan) and (entry.is_kept or entry in pending)
+                yield msgspec.structs.replace(self._placeholder(path, entry), is_former=is_protected)
+            elif is_shown and not is_replaced:
                 yield self._as_ended(entry)
             elif is_replaced or self._request.positions:
                 yield self._placeholder(path, entry)
@@ -303,7 +311,12 @@ class VersionExport:
             self._budget.add_entry(path, 0)
             marker = with_delete_marker_id(entry, versioning)
             is_hidden = isinstance(entry, _Placeholder) or (versioning.status is not None and not marker.version_id)
-            self._versions.append(ExportedVersion(position, marker=marker, is_hidden=is_hidden, is_kept=entry.is_kept))
+            is_former = isinstance(entry, _Placeholder) and entry.is_former
+            self._versions.append(
+                ExportedVersion(
+                    position, marker=marker, is_hidden=is_hidden, is_kept=entry.is_kept, is_former=is_former
+                )
+            )
             return None
         if self._request.chunks:
             offset = min(offset, entry.version.size)
@@ -313,12 +326,15 @@ class VersionExport:
             file = ExportedEntry(namespace.to_stat(path, entry.version))
             self._budget.add_entry(path, len(entry.version.metadata or b""))
         stat = with_version_id(file.stat, versioning)
+        stored_id = "" if stat.version_id or entry.until is None else file.stat.version_id
         if entry.until is None:
             stat = PublicFlags(self._db, self._at).apply(stat)
         file = msgspec.structs.replace(file, stat=stat)
         lock = self._lock_of(path, entry)
         self._versions.append(
-            ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock, is_kept=entry.is_kept)
+            ExportedVersion(
+                position, file, None, entry.at, entry.ended_ms, lock, is_kept=entry.is_kept, stored_id=stored_id
+            )
         )
         return offset + sum(chunk.length for chunk in file.chunks) if file.more else None
 

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +19,10 @@ from botocore.exceptions import ClientError
 
 from raftfs import Client, errors
 from raftfs.common.net.tokens import make_token
+from raftfs.copying import backup
+from raftfs.copying.backup.archive.contents import BackupContents
+from raftfs.copying.backup.archive.sealed_secrets import unseal
+from raftfs.copying.portable.omissions import Omissions
 from raftfs.testing.ports import free_ports, is_port_free
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.main import run
@@ -105,6 +109,8 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
         fs.write("/new", b"a file with the name of the next bucket")
     assert store.announced_s3_url() == store.s3_url
     assert [path for path in (tmp_path / "store").iterdir() if path.stat().st_mode & 0o077] == []
+    assert "backup.key to a safe place" in store.log.read_text()
+    identity = (tmp_path / "store/backup.key").rename(tmp_path / "backup.key")
     store.process.kill()
     wait_until("the gateway exits with its parent", lambda: is_port_free(store.s3_port))
 
@@ -124,7 +130,12 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
     with pytest.raises(ClientError, match="InvalidAccessKeyId"):
         store.s3().list_buckets()
 
+    assert run(["backup", "create", str(tmp_path / "nightly"), "--endpoint", store.url, "--token", store.token]) == 0
+    with closing(backup.open_source(tmp_path / "nightly")) as source, closing(BackupContents(source, None)) as saved:
+        assert [token.name for token in unseal(saved.secrets, identity, Omissions()).tokens] == ["other"]
+
     log = store.log.read_text()
+    assert "backup.key" not in log
     assert "second secret" not in log
     os.kill(int(re.findall(r"S3 gateway \(pid (\d+)\)", log)[0]), signal.SIGKILL)
     assert store.process.wait(WAIT_S_MAX) == exit_codes.FAILURE

@@ -1,56 +1,40 @@
-"""Restores everything in a backup into an empty cluster: snapshots, files, versions, locks and configuration.
+"""The scope of a whole backup, which needs an empty cluster. Only it has snapshots, credentials and cluster settings.
 
-Every step can be repeated, so running it again resumes it. Locks come after the current files, and quotas, default
-retentions and credentials come last, so that none of them acts on an unfinished restore. Corrupt data in the backup
-fails the restore only after everything else has been restored.
+Credentials come last, so that no application can use an unfinished restore.
 """
 
 import time
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, closing, suppress
-from typing import Final, NamedTuple
+from contextlib import aclosing, suppress
+from typing import Final
 
 from raftfs import limits
-from raftfs.client import AsyncClient
-from raftfs.client.api.omissions import Omissions as UnreadableFiles
-from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.progress import Tally
 from raftfs.client.synchronization.methods import Snapshots
-from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.copying.backup.archive.contents import BackupContents
-from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, FileLine, VersionLine
+from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, FileLine
+from raftfs.copying.backup.gaps import CREATED_LATER, WITHOUT_HISTORY, WITHOUT_LOCK
 from raftfs.copying.backup.progress_snapshots import UNFINISHED_RESTORE, UNFINISHED_SNAPSHOTS
+from raftfs.copying.backup.restoring.complete_restore import CompleteRestore
 from raftfs.copying.backup.restoring.configuration_restore import (
-    describe_paused_rules,
     describe_revived_access,
     restore_access,
 )
+from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.public_access import describe_exposure
 from raftfs.copying.backup.restoring.tree_replay import TreeReplay
-from raftfs.copying.backup.restoring.version_restore import (
-    NOT_KEPT,
-    WITHOUT_HISTORY,
-    WITHOUT_LOCK,
-    add_history,
-    lock_in_force,
-    pair_with_cluster_histories,
-    report_lost_etags,
-    warn_of_compliance_mode,
-)
 from raftfs.copying.backup.tree_comparison import (
     BackupClusterPair,
     Mismatches,
     Root,
     current_tree,
     describe_conflict,
-    matches_backup,
-    pair_with_cluster,
 )
 from raftfs.copying.portable.configuration import SECTIONS, select_sections
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import (
+    HAS_EXPIRED,
     prepare_for_data,
     skip_counters,
     write_configuration,
@@ -60,7 +44,7 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.portable.version_writer import Content, VersionWriter, WriteFailure, match_versions
 from raftfs.copying.portable.versions import KeyHistory, VersionRecord
-from raftfs.errors import Conflict, NotFound, RaftfsError, SnapshotNotFound
+from raftfs.errors import Conflict, NotFound, SnapshotNotFound
 from raftfs.models import SnapshotEntry
 from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SnapshotRecord
 
@@ -68,41 +52,25 @@ _EARLY_SETTINGS: Final = ("history_age_s", "history_versions", "ignore_public_ac
 """The settings that apply to versions as they are written. The snapshot schedule must not see an unfinished restore."""
 
 
-class ClusterOptions(NamedTuple):
-    object_lock: bool
-    history: bool
-    secrets: Configuration | None
-    concurrency: int
+class ClusterScope(CompleteRestore):
+    """Call ``inspect_cluster`` first. ``secrets``: the backup's, if they were decrypted."""
 
-
-class ClusterRestore:
-    """Requires ``admin:/``. Call ``inspect_cluster`` first."""
-
-    def __init__(
-        self, client: AsyncClient, contents: BackupContents, omissions: Omissions, options: ClusterOptions
-    ) -> None:
-        self._client = client
-        self._contents = contents
-        self._omissions = omissions
-        self._options = options
-        self._failed = UnreadableFiles()
-        self._replay = TreeReplay(client, contents, omissions, self._note_failure, options.concurrency)
+    def __init__(self, job: RestoreJob, secrets: Configuration | None) -> None:
+        super().__init__(job, Root(paths.ROOT, paths.ROOT))
+        contents = job.contents
+        self._secrets = secrets
+        self._replay = TreeReplay(job, self._note_failure)
+        self._configuration = Configuration()
         self._is_empty = False  # the cluster has no files, and no versions where the backup has any
-        self._is_unfinished = False  # an earlier run found it empty, and has not finished
         self._was_untouched = False  # it is empty, and no earlier run has written directories
         self._may_replay_snapshots = False
         configured = (*(contents.configuration.buckets or ()), *(contents.configuration.locks or ()))
         self._absent_directories = {one.path for one in configured}  # ``inspect_cluster`` removes those of the tree
-        self.same = 0  # the files and directories of the current tree that the cluster had already
-        self.versions = 0
-        self.snapshots = 0
-        self.notes: list[str] = []
 
     # Before the first write
 
-    async def inspect_cluster(self) -> bool:
-        """Return False if the cluster has been in use, although nothing in it differs from the backup. Raises Conflict
-        if something does, or if a public share of the cluster would publish the restored files."""
+    async def inspect_cluster(self) -> None:
+        """Raise Conflict unless the cluster is empty, or has only what a restore of this backup has written."""
         names = {one.name for one in await Snapshots(self._client).list()}
         self._is_unfinished = UNFINISHED_RESTORE in names
         await run_in_thread(self._index_current_entries)
@@ -123,7 +91,7 @@ class ClusterRestore:
                     continue
                 has_files |= entry.type == "file"
                 if (fault := await describe_conflict(self._client, pair, cluster.revision)) is None:
-                    self.same += 1
+                    self._job.same += 1
                     has_other_times |= isinstance(item, FileLine) and item.modified_ms != entry.modified_ms
                 elif isinstance(item, DirectoryLine) and entry.type == "directory" and pair.path in locked:
                     continue  # enabling object lock has changed its metadata
@@ -136,8 +104,16 @@ class ClusterRestore:
             await self._require_no_other_shares()
         self._may_replay_snapshots = self._is_empty or (self._is_unfinished and UNFINISHED_SNAPSHOTS in names)
         info = self._contents.info
-        is_complete = self.same == info.files + info.directories and not has_other_times
-        return self._is_empty or self._is_unfinished or is_complete
+        self._job.written = info.files + info.directories - self._job.same
+        self._job.size = info.size
+        is_complete = not self._job.written and not has_other_times
+        if not (self._is_empty or self._is_unfinished or is_complete):
+            raise Conflict(
+                "the cluster is not empty: it has files or versions that no complete restore has written. Use a new "
+                "cluster, or restore only the current files with `--path /`, or only the secrets with --only-secrets. "
+                "Nothing was written",
+                outcome="not_applied",
+            )
 
     async def _require_no_other_shares(self) -> None:
         cluster = await read_configuration(self._client, Omissions(), ("settings", "public_shares"))
@@ -165,31 +141,18 @@ class ClusterRestore:
 
     # Writing
 
-    async def run(self, report: ProgressCallback | None) -> StoreRevision:
-        """Restore the backup, and return the revision at which its files were verified."""
-        client, info = self._client, self._contents.info
-        if self._options.object_lock:
-            lines = (line for history in self._histories() for line in history)
-            await run_in_thread(warn_of_compliance_mode, lines)
+    async def _write_tree(self) -> None:
+        info = self._contents.info
         await self._mark_as_unfinished()
-        configuration = self._wanted_configuration()
-        await skip_counters(client, self._contents.counters, self._omissions)
+        self._configuration = self._wanted_configuration()
+        await skip_counters(self._client, self._contents.counters, self._omissions)
         if self._is_unfinished:
-            await self._write_early_settings(configuration)
+            await self._write_early_settings(self._configuration)
             await self._restore_snapshot_trees()
-            await self._replay.restore_current_tree(Tally(report, info.size, info.files))
-        # What is rejected here is reported below, when it is rejected again.
-        await prepare_for_data(client, configuration, Omissions(), replace=self._is_unfinished)
+            await self._replay.restore_current_tree(Tally(self._job.report, info.size, info.files))
+        # What is rejected here is reported when the whole configuration is written.
+        await prepare_for_data(self._client, self._configuration, Omissions(), replace=self._is_unfinished)
         await self._delete_snapshot_versions()
-        await self._restore_histories()
-        await self._count_versions()
-        await self._restore_directory_times()
-        revision = await self._verify_tree()
-        await self._finish_snapshots()
-        await self._write_configuration(configuration)
-        self._raise_if_anything_failed()
-        await self._delete_snapshot(UNFINISHED_RESTORE)
-        return revision
 
     async def _mark_as_unfinished(self) -> None:
         if not self._is_empty:
@@ -212,12 +175,8 @@ class ClusterRestore:
         buckets = [one for one in whole.buckets or () if one.path not in self._absent_directories]
         locks = [one for one in whole.locks or () if one.path not in self._absent_directories]
         for path in sorted(self._absent_directories):
-            self._omissions.add("directory", "it was created after the backup had started", path)
-        if not self._options.object_lock:
-            for lock in locks:
-                self._omissions.add("object lock configuration", WITHOUT_LOCK, lock.path)
-            locks = []
-        return whole.model_copy(update={"buckets": buckets, "locks": locks})
+            self._omissions.add("directory", CREATED_LATER, path)
+        return self._without_unwanted_locks(whole.model_copy(update={"buckets": buckets, "locks": locks}))
 
     async def _write_early_settings(self, configuration: Configuration) -> None:
         settings = {name: value for name, value in (configuration.settings or {}).items() if name in _EARLY_SETTINGS}
@@ -230,39 +189,10 @@ class ClusterRestore:
     async def _restore_snapshot_trees(self) -> None:
         if self._may_replay_snapshots:
             present = await Snapshots(self._client).list()
-            wanted = self._contents.snapshot_records() if self._options.history else []
+            wanted = self._contents.snapshot_records() if self._job.history else []
             missing = [one for one in wanted if _find_copy(one, present) is None and not _has_expired(one)]
             await self._replay.restore_snapshots(missing, is_empty=self._was_untouched)
         await self._delete_snapshot(UNFINISHED_SNAPSHOTS)
-
-    def _histories(self) -> Iterator[list[VersionLine]]:
-        for history in self._contents.histories():
-            if self._options.history:
-                yield history
-            elif history[-1].record.is_current:
-                yield history[-1:]
-
-    async def _restore_histories(self) -> None:
-        """Add the noncurrent versions and the markers beneath the current files, and lock all versions."""
-        options = self._options
-        if not options.history:
-            self._omissions.add("old version", WITHOUT_HISTORY, count=self._contents.info.versions)
-        async with VersionWriter(
-            self._client,
-            current="keep",
-            locks=options.object_lock,
-            on_failure=self._note_failure,
-            concurrency=options.concurrency,
-        ) as writer:
-            for history in self._histories():
-                path = history[0].path
-                if path in self._failed.errors:  # its current file is missing, and must not become an old version
-                    history = [line for line in history if not line.record.is_current]
-                await add_history(writer, self._contents.chunks, path, history)
-                if not options.object_lock:
-                    locked = sum(lock_in_force(line.record) is not None for line in history)
-                    self._omissions.add("lock", WITHOUT_LOCK, path, count=locked)
-        report_lost_etags(writer, self._omissions)
 
     async def _delete_snapshot_versions(self) -> None:
         """Delete the noncurrent versions that were written for a snapshot, and that the backed-up cluster no longer
@@ -288,61 +218,40 @@ class ClusterRestore:
         written = {(line.modified_ms, line.size) for line in lines if isinstance(line, FileLine)}
         return {one.position for one in others if (one.record.modified_ms, one.record.size) in written}
 
-    async def _count_versions(self) -> None:
-        """Count the backup's noncurrent versions that the cluster has, and report the others."""
-        if self._contents.header.format == 1:
-            return
-        async with aclosing(self._iter_history_pairs()) as pairs:
-            async for wanted, present in pairs:
-                copies = match_versions(wanted.records, present.versions)
-                found = [copy for record, copy in zip(wanted.records, copies, strict=True) if not record.is_current]
-                missing = found.count(None)
-                self.versions += len(found) - missing
-                if wanted.path not in self._failed.errors:
-                    self._omissions.add("old version", NOT_KEPT, wanted.path, count=missing)
-
-    def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
-        return pair_with_cluster_histories(self._client, self._histories(), paths.ROOT)
-
-    async def _restore_directory_times(self) -> None:
-        """Set the times again that the restore has changed by adding entries to the directories."""
-        if not self._is_unfinished:
-            return
-        async with VersionWriter(self._client, on_failure=self._note_failure) as writer:
-            for line in self._contents.entries():
-                if isinstance(line, DirectoryLine):
-                    await writer.add_directory(line.record())
-
     async def _finish_snapshots(self) -> None:
         """Lock the snapshots that were locked, and report those that are missing."""
         present = await Snapshots(self._client).list()
         reported = any(one.what == "snapshot" for one in self._omissions) or bool(self._failed.errors)
         for snapshot in self._contents.snapshot_records():
             if (copy := _find_copy(snapshot, present)) is not None:
-                self.snapshots += 1
-                if snapshot.locked and self._options.object_lock:
+                self._job.snapshots += 1
+                if snapshot.locked and self._job.object_lock:
                     await write_snapshot(self._client, snapshot, copy.revision, self._omissions)
                 elif snapshot.locked:
                     self._omissions.add("snapshot lock", WITHOUT_LOCK, snapshot.name)
             elif _has_expired(snapshot):
-                self._omissions.add("snapshot", "it has expired", snapshot.name)
-            elif not self._options.history:
+                self._omissions.add("snapshot", HAS_EXPIRED, snapshot.name)
+            elif not self._job.history:
                 self._omissions.add("snapshot", WITHOUT_HISTORY, snapshot.name)
             elif not (self._may_replay_snapshots and reported):
                 self._omissions.add("snapshot", "the current files were restored without it", snapshot.name)
 
-    async def _write_configuration(self, configuration: Configuration) -> None:
-        access = self._options.secrets or select_sections(configuration, ADMIN_SECTIONS)
+    async def _write_configuration(self) -> None:
+        await self._finish_snapshots()
+        configuration = self._configuration
+        access = self._secrets or select_sections(configuration, ADMIN_SECTIONS)
         # These come first, because quotas and shares refer to the tokens that own them.
-        self.notes += await restore_access(self._client, access, self._omissions)
+        self._job.notes += await restore_access(self._client, access, self._omissions)
         rest = select_sections(configuration, [one for one in SECTIONS if one not in ADMIN_SECTIONS])
         made = await write_configuration(
             self._client, rest, self._omissions, replace=self._is_unfinished, pause_rules=True
         )
-        self.notes += describe_revived_access(made)
-        self.notes += await describe_paused_rules(self._client, paths.ROOT)
+        self._job.notes += describe_revived_access(made)
 
-    # Failures and verification
+    async def _finish(self) -> None:
+        await self._delete_snapshot(UNFINISHED_RESTORE)
+
+    # Failures
 
     def _note_failure(self, failure: WriteFailure) -> None:
         if isinstance(failure.error, Conflict):
@@ -350,34 +259,17 @@ class ClusterRestore:
                 f"{failure.path} was changed by another client during the restore: {failure.error.detail}",
                 outcome="not_applied",
             )
-        self._failed.add(failure.path, failure.error)
+        super()._note_failure(failure)
 
-    def _raise_if_anything_failed(self) -> None:
-        try:
-            self._failed.raise_if_any()
-        except RaftfsError as error:
-            error.detail += (
-                ". Everything else was restored. Repeat the restore with an intact copy of this backup, or restore "
-                f"these paths from another backup and delete the snapshot {UNFINISHED_RESTORE}"
-            )
-            raise
+    def _note_difference(self, pair: BackupClusterPair) -> None:
+        raise Conflict(f"{pair.path} differs from the backup after the restore, so another client is writing to it")
 
-    async def _verify_tree(self) -> StoreRevision:
-        cluster = await current_tree(self._client)
-        mismatches = Mismatches()
-        async with aclosing(self._iter_pairs(cluster)) as pairs:
-            async for pair in pairs:
-                has_failed = pair.path in self._failed.errors
-                if not has_failed and not await matches_backup(self._client, pair, cluster.revision):
-                    mismatches.add(pair.path)
-        mismatches.raise_after_restore()
-        return cluster.revision
-
-    async def _iter_pairs(self, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
-        with closing(self._contents.entries()) as tree:
-            async with aclosing(pair_with_cluster(tree, Root(paths.ROOT, paths.ROOT), cluster)) as pairs:
-                async for pair in pairs:
-                    yield pair
+    @property
+    def _advice_after_failure(self) -> str:
+        return (
+            "Everything else was restored. Repeat the restore with an intact copy of this backup, or restore these "
+            f"paths from another backup and delete the snapshot {UNFINISHED_RESTORE}"
+        )
 
 
 def _find_copy(snapshot: SnapshotRecord, present: list[SnapshotEntry]) -> SnapshotEntry | None:
