@@ -12,10 +12,11 @@ from typing import Final
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.common import buckets, paths
-from raftfs.models import Entry, ShareEntry
+from raftfs.common.net.tokens import public_share_name
+from raftfs.models import Entry
 from raftfs.models.binding_conditions import is_editable, reject_editable_claims
-from raftfs.models.bucket_policy import matches, supported_access
 from raftfs.models.buckets import is_new_bucket_name
+from raftfs.models.public_access import PublicSource
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
@@ -44,7 +45,6 @@ class Reconciler:
     def __init__(self, client: AsyncClient, on_change: Callable[[Change], None], *, dry_run: bool = False) -> None:
         self._client, self._on_change, self._dry_run = client, on_change, dry_run
         self._target = ""
-        self._private_paths: set[str] = set()  # whose shares the file ends; in a dry run, they still exist
 
     async def apply(self, file: ApplyFile, *, wait_s: float = 0) -> None:
         """Run all steps. While the cluster is unavailable, retry for ``wait_s``. An error names the step's target."""
@@ -80,6 +80,7 @@ class Reconciler:
         )
         for directory in sorted(file.directories, key=lambda one: one.path):
             yield from ((directory.path, partial(step, directory)) for step in steps)
+        yield from ((one.path, partial(self._check_private, one, file)) for one in file.directories)
         yield from CredentialReconciler(self._client, self._change).steps(file)
         yield from ((f"binding {one.name}", partial(self._apply_binding, one)) for one in file.bindings)
 
@@ -221,13 +222,7 @@ class Reconciler:
     async def _apply_public(self, spec: DirectorySpec) -> None:
         if spec.public is None:
             return
-        public = [one for one in await self._client.shares.list() if one.type == "public"]
-        shares = [one for one in public if one.path == spec.path]
-        if spec.public == "no":
-            await self._reject_public_parent(spec.path, public)
-            self._private_paths.add(spec.path)
-        if spec.public == "no" and any(one.policy for one in shares):
-            raise errors.Conflict("a bucket policy makes it public: delete the policy, or remove the key `public`")
+        shares = [one for one in await self._client.shares.list() if one.type == "public" and one.path == spec.path]
         share = next((one for one in shares if not one.policy), None)
         present = "no" if share is None else "list" if share.listing else "read"
         if present == spec.public and (share is None or share.expires_ms is None):
@@ -243,25 +238,23 @@ class Reconciler:
         actions = {"no": "end public access", "read": "make public", "list": "make public, with listing"}
         await self._change(actions[spec.public], write)
 
-    async def _reject_public_parent(self, path: str, public: list[ShareEntry]) -> None:
-        """Raise Conflict if one of the ``public`` shares exposes the directory from above."""
-        parents = set(paths.ancestors(path)) - self._private_paths
-        above = [one for one in public if one.path in parents]
-        if not above:
+    async def _check_private(self, spec: DirectorySpec, file: ApplyFile) -> None:
+        """Raise Conflict if anything in a directory with ``public = "no"`` is public, unless the file publishes it."""
+        if spec.public != "no":
             return
-        name, _, key = path[1:].partition("/")
-        readable = []
-        with suppress(errors.NotFound):
-            if not (await self._client.buckets.show(name)).is_public:  # its public access block suspends them
-                return
-        if any(one.policy for one in above):
-            readable = supported_access(await self._client.buckets.show_policy(name), name).readable
-        for share in above:
-            if not share.policy or matches(readable, f"{key}/"):
-                raise errors.Conflict(
-                    f"it stays public, because {share.path} is: end that with `raftfs share delete {share.name}`, "
-                    "or remove the key `public`"
-                )
+        published = [one.path for one in file.directories if one.public in ("read", "list")]
+        published = [path for path in published if paths.is_inside(path, spec.path)]
+        # In a dry run, the shares that the file ends still exist.
+        ended = {public_share_name(one.path) for one in file.directories if one.public == "no" and self._dry_run}
+
+        def is_declared(source: PublicSource) -> bool:
+            return source.name in ended or any(paths.is_inside(source.path, path) for path in published)
+
+        try:
+            await self._client.shares._require_private(spec.path, is_declared)
+        except errors.Conflict as error:
+            error.detail += ", or remove the key `public`"
+            raise
 
     async def _apply_binding(self, spec: BindingSpec) -> None:
         found = next((one for one in await self._client.admin.bindings.list() if one.name == spec.name), None)

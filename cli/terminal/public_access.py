@@ -28,7 +28,14 @@ def find_command(path: str) -> str:
 def name_sources(sources: Sequence[PublicSource], bucket: str | None = None) -> str:
     """``bucket``: the path of a bucket whose own ACL and policy need no more than those words."""
     own_names = {"acl": "the ACL public-read", "policy": "a policy", "share": "a public share without listing"}
-    names = [own_names[source.type] if source.path == bucket else source.describe() for source in sources]
+    names = []
+    for source in sources:
+        if source.path != bucket:
+            names.append(source.describe())
+        elif source.type == "acl" and source.name is not None:
+            names.append("a public share")
+        else:
+            names.append(own_names[source.type])
     if len(names) > _NAMED_MAX:
         names[_NAMED_MAX:] = [f"{len(names) - _NAMED_MAX} more"]
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
@@ -71,7 +78,7 @@ class PublicTally:
         effective = in_effect(entry.public_sources)
         state = "public through" if effective else "not listed, because suspended:"
         for source in effective or entry.public_sources:
-            name = "their own ACL public-read" if source.name is None else source.describe()
+            name = "their own ACL public-read" if source.name is None and not source.listing else source.describe()
             self._counts[f"{state} {name}"] += 1
         return bool(effective)
 

@@ -33,6 +33,8 @@ S3_KEYS: Final = RESERVED_KEYS - {EXPENDABLE_KEY}
 """The reserved keys of the settings that S3 has too."""
 CREATION_MARK: Final[Mapping[str, str]] = {"s3:bucket": "created"}
 """The metadata of a directory that was created as a bucket, which a failback looks for. It is not a reserved key."""
+LISTING_MARK: Final[Mapping[str, str]] = {"s3:bucket-acl": "public-read"}
+"""The metadata that makes the public flag of a bucket's directory S3's bucket ACL; see ``has_listing_acl``."""
 
 _NOTHING_BLOCKED: Final = "off"
 _REVISION_DIGITS_MAX: Final = 18
@@ -144,6 +146,12 @@ def bucket_of(path: str) -> str | None:
     """Return the path of the bucket that contains a normalized path. None for the root and its own entries."""
     end = path.find("/", 1)
     return None if end < 0 else path[:end]
+
+
+def has_listing_acl(path: str, is_public: bool, metadata: Mapping[str, str]) -> bool:
+    """Return True if a directory has S3's bucket ACL ``public-read``, which lets anyone list the keys. The public flag
+    alone reveals no names."""
+    return is_public and is_bucket_path(path) and LISTING_MARK.items() <= metadata.items()
 
 
 def is_bucket_path(path: str) -> bool:

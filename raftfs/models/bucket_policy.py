@@ -3,8 +3,8 @@
 A policy is reduced to *patterns*. A pattern is a key, or a key prefix followed by ``*``. The nodes parse the document
 themselves, so the stored document always describes the access that they grant.
 
-Nothing enforces a ``Deny``. It is accepted only if it takes nothing away from what the policy allows, and, as on MinIO,
-it says nothing about signed requests.
+A ``Deny`` of reads overrides all anonymous access to the bucket (``service.public_shares``). One of writes is accepted
+only if it takes nothing away from what the policy allows. As on MinIO, neither restricts signed requests.
 """
 
 import json
@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
@@ -34,6 +35,8 @@ _ACTIONS: Final = (GET, _GET_VERSION, LIST, _LOCATE, *_WRITER_ACTIONS)
 _BUCKET_ACTIONS: Final = (LIST, _LOCATE, _LIST_UPLOADS)
 _WILDCARD: Final = re.compile(r"[?*]|\$\{")
 _DENIED_ACTION: Final = re.compile(r"\*|s3:[a-z*?]+", re.IGNORECASE)
+_READ_ACTION: Final = re.compile(r"s3:(get|list)", re.IGNORECASE)
+_DENIALS_CACHED_MAX: Final = 1024
 
 
 class PolicyRequest(_Request):
@@ -69,9 +72,38 @@ class AnonymousAccess(NamedTuple):
         return "*" in self.readable and ("*" in self.listable or not with_listing)
 
 
+class DeniedReads(NamedTuple):
+    """What a policy hides from anonymous clients. ``keys`` can have the wildcards ``*`` and ``?`` anywhere.
+    ``prefixes`` has the patterns of the prefixes that must not be listed."""
+
+    keys: tuple[str, ...]
+    prefixes: tuple[str, ...]
+
+    def denies_key(self, key: str) -> bool:
+        return any(_matches_wildcards(key, text) for text in self.keys)
+
+    def denies_entry(self, key: str) -> bool:
+        """Return True if a file or a directory with this name would be denied."""
+        return self.denies_key(key) or self.denies_key(f"{key}/")
+
+    def denies_all_keys(self, prefix: str) -> bool:
+        return any(text.endswith("*") and _matches_wildcards(prefix, text) for text in self.keys)
+
+    def may_deny_keys(self, prefix: str) -> bool:
+        return find_overlap(list(map(_covering_pattern, self.keys)), [f"{prefix}*"]) is not None
+
+    def denies_listing(self, prefix: str) -> bool:
+        """Unlike on AWS, a shorter prefix is denied too, because its listing would have the same names."""
+        return find_overlap(self.prefixes, [f"{prefix}*"]) is not None
+
+    def denies_all_listings(self, prefix: str) -> bool:
+        return matches([one for one in self.prefixes if one.endswith("*")], prefix)
+
+
 class Rule(NamedTuple):
     """One action of a statement, with one pattern. For a listing, the pattern describes the requested prefix; for
-    other actions on the bucket, it is ``*``. ``statement`` names the statement in messages."""
+    other actions on the bucket, it is ``*``. A denied key keeps its wildcards. ``statement`` names the statement in
+    messages."""
 
     statement: str
     is_allowed: bool
@@ -89,6 +121,10 @@ class Rule(NamedTuple):
 
 def matches(patterns: Iterable[str], key: str) -> bool:
     return any(key.startswith(one[:-1]) if one.endswith("*") else key == one for one in patterns)
+
+
+def _matches_wildcards(key: str, text: str) -> bool:
+    return fnmatchcase(key, text.replace("[", "[[]"))  # a policy has no character classes
 
 
 def find_overlap(ones: Collection[str], others: Collection[str]) -> tuple[str, str] | None:
@@ -114,8 +150,51 @@ def _find_within(inner: Collection[str], outer: Collection[str]) -> tuple[str, s
 
 
 def parse_policy(document: str, bucket: str) -> AnonymousAccess:
-    """Raises MalformedPolicy or UnsupportedPolicy, with a message that names the statement and its action."""
+    """Return the permissions of a policy that any release may have stored. Raises MalformedPolicy or UnsupportedPolicy,
+    with a message that names the statement and its action."""
     return access_of(parse_rules(document, bucket))
+
+
+def parse_new_policy(document: str, bucket: str) -> AnonymousAccess:
+    """Like ``parse_policy``, but also reject a policy that only seems to protect the bucket from changes."""
+    rules = parse_rules(document, bucket)
+    if not any(rule.is_allowed for rule in rules):
+        for number, statement in enumerate(load_statements(document), 1):
+            if _denies_changes(statement):
+                raise UnsupportedPolicy(
+                    f"{statement_label(number, statement)}: {_describe_intent(statement)}a policy does not restrict "
+                    f"access keys, and this one lets nobody else write. Deny only {GET} or {LIST}, and protect objects "
+                    "with the keys' own permissions, versioning or object lock"
+                )
+    return access_of(rules)
+
+
+def _denies_changes(statement: dict[str, Any]) -> bool:
+    if statement["Effect"] != "Deny":
+        return False
+    if "NotAction" in statement:
+        return True
+    return not all(map(_READ_ACTION.match, parse_strings(statement["Action"], "Action")))
+
+
+@lru_cache(_DENIALS_CACHED_MAX)
+def denied_reads(document: str, bucket: str) -> DeniedReads | None:
+    """Return the reads that a stored policy denies, if any. Every anonymous request for the bucket needs them."""
+    statements = [one for one in _statements_of(document) if one["Effect"] == "Deny"]
+    denied = [rule for statement in statements for rule in _parse_denial("", statement, bucket)]
+    keys = tuple(rule.pattern for rule in denied if rule.action == GET)
+    prefixes = tuple(rule.pattern for rule in denied if rule.action == LIST)
+    return DeniedReads(keys, prefixes) if keys or prefixes else None
+
+
+def has_exceptions(document: str, bucket: str) -> bool:
+    """Return True if a policy denies reads that it also allows. Raises like ``parse_policy``."""
+    access = parse_policy(document, bucket)
+    denied = denied_reads(document, bucket)
+    if denied is None:
+        return False
+    keys = list(map(_covering_pattern, denied.keys))
+    return bool(find_overlap(keys, access.readable) or find_overlap(denied.prefixes, access.listable))
 
 
 def parse_rules(document: str, bucket: str) -> list[Rule]:
@@ -130,7 +209,7 @@ def parse_rules(document: str, bucket: str) -> list[Rule]:
     granted = _select_granted(rules)
     denied = [rule for rule in rules if not rule.is_allowed]
     _check_granted(granted)
-    _check_denied(denied, granted)
+    _check_denied_writes(denied, granted)
     return granted + denied
 
 
@@ -146,10 +225,11 @@ def supported_access(document: str | None, bucket: str) -> AnonymousAccess:
 def access_of(rules: Sequence[Rule]) -> AnonymousAccess:
     """Return the permissions in the result of ``parse_rules``."""
     granted = {(rule.action, rule.pattern) for rule in rules if rule.is_allowed}
+    is_location_denied = any(rule.action == _LOCATE and not rule.is_allowed for rule in rules)
     return AnonymousAccess(
         readable=sorted(pattern for action, pattern in granted if action == GET),
         listable=sorted(pattern for action, pattern in granted if action == LIST),
-        reveals_location=(_LOCATE, "*") in granted,
+        reveals_location=(_LOCATE, "*") in granted and not is_location_denied,
         writable=sorted((_WRITER_ACTIONS[action], pattern) for action, pattern in granted if action in _WRITER_ACTIONS),
     )
 
@@ -181,15 +261,15 @@ def _check_granted(granted: Sequence[Rule]) -> None:
             )
 
 
-def _check_denied(denied: Sequence[Rule], granted: Sequence[Rule]) -> None:
-    for action in _ACTIONS:
+def _check_denied_writes(denied: Sequence[Rule], granted: Sequence[Rule]) -> None:
+    for action in _WRITER_ACTIONS:
         grants = {rule.pattern: rule for rule in granted if rule.action == action}
-        denials = {rule.pattern: rule for rule in denied if rule.action == action}
+        denials = {_covering_pattern(rule.pattern): rule for rule in denied if rule.action == action}
         if (found := find_overlap(denials, grants)) is not None:
             denied_pattern, granted_pattern = found
             reason = (
-                f"{grants[granted_pattern].statement} allows it, and a Deny cannot make exceptions; allow only what "
-                "should be public"
+                f"{grants[granted_pattern].statement} allows it, and a Deny cannot make exceptions to writes; allow "
+                "only what should be writable"
             )
             raise UnsupportedPolicy(denials[denied_pattern].explain(reason))
 
@@ -201,7 +281,7 @@ def _statements_of(document: str | None) -> list[Any]:
 
 def list_statements(policy: dict[str, Any]) -> list[Any]:
     """A policy with a single statement can have it without a list."""
-    statements = policy["Statement"]
+    statements = policy.get("Statement", [])
     return statements if isinstance(statements, list) else [statements]
 
 
@@ -307,11 +387,11 @@ def _parse_denial(label: str, statement: dict[str, Any], bucket: str) -> list[Ru
         raise UnsupportedPolicy("only the principal * is supported; restrict a named client's own permissions instead")
     actions = _parse_denied_actions(statement)
     has_bucket, keys = _parse_resources(statement, bucket)
-    keys = list(map(_covering_pattern, keys))
+    keys = list(map(_without_variables, keys))
     # Any other condition, such as one that demands TLS or encryption, is meant for signed requests too.
     _, prefixes = _parse_condition(statement, actions)
     prefixes = list(map(_covering_pattern, prefixes))
-    if not has_bucket and "*" not in keys:  # on MinIO, BUCKET/* also matches the bucket
+    if not has_bucket and not any(set(key) == {"*"} for key in keys):  # on MinIO, BUCKET/* also matches the bucket
         actions.difference_update(_BUCKET_ACTIONS)
     return [
         Rule(label, False, action, pattern)
@@ -382,6 +462,11 @@ def _exact_pattern(text: str) -> str:
     if _WILDCARD.search(start):
         raise UnsupportedPolicy(f"{text!r} has a variable or a wildcard; only a final * is supported")
     return text if start == text else f"{start}*"
+
+
+def _without_variables(text: str) -> str:
+    start, variable, _ = text.partition("${")
+    return f"{start}*" if variable else text
 
 
 def _covering_pattern(text: str) -> str:

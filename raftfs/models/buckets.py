@@ -258,10 +258,10 @@ class Bucket(_Response):
     - ``errors``: a message for each of those settings whose stored value is malformed, by name. Such a setting is
       shown as null, and can be set again.
     - ``history_policy``: the policy that applies to the bucket. Without one, it has only the cluster's history.
-    - ``public``: the bucket has the ACL ``public-read``, which lets anyone list and read it.
+    - ``public``: the bucket has a public share that lets anyone list and read it.
     - ``policy``: the JSON text of its S3 bucket policy.
-    - ``is_public``: its ACL, its policy or a public share is in effect, so at least some objects can be read or written
-      without a token. ``GET /v1/public/{path}`` names them, and also searches the ACLs of single objects.
+    - ``is_public``: its ACL, its policy or a public share is in effect, so at least some objects can be listed, read or
+      written without a token. ``GET /v1/public/{path}`` names them, and also searches the ACLs of single objects.
     - ``quota``: its usage and limits.
     """
 

@@ -3,7 +3,6 @@
 import json
 import random
 import re
-from fnmatch import fnmatchcase
 from typing import Any
 
 import pytest
@@ -13,7 +12,9 @@ from raftfs.models.bucket_policy import (
     AnonymousAccess,
     MalformedPolicy,
     UnsupportedPolicy,
-    matches,
+    denied_reads,
+    has_exceptions,
+    parse_new_policy,
     parse_policy,
     supported_access,
     with_bucket_name,
@@ -91,13 +92,7 @@ def test_accepted_policies(statements: list[dict[str, Any]], access: AnonymousAc
 @pytest.mark.parametrize(
     ("statement", "start", "reason"),
     [
-        (deny("GetObject", "b/pub/secret"), "deny s3:GetObject", "statement 1 allows it"),
-        (deny("gET?bject", "b/p*"), "deny s3:GetObject", "statement 1 allows it"),
-        (deny("*", "b/*.key"), "deny s3:GetObject", "statement 1 allows it"),
-        (deny("Get*", "b/${aws:username}/*"), "deny s3:GetObject", "statement 1 allows it"),
-        (deny_all_but("PutObject", "b/*"), "deny s3:GetObject", "statement 1 allows it"),
-        (deny("List*", "b/*"), "deny s3:ListBucket", "statement 3 allows it"),
-        (deny("ListBucket", "b", **on_prefix("pub/a/")), "deny s3:ListBucket", "statement 3 allows it"),
+        (deny("*", "b/*.key"), "deny s3:PutObject", "statement 4 allows it"),
         (deny("PutObject", "b/in/kept"), "deny s3:PutObject", "statement 4 allows it"),
         (deny("DeleteObject", "b/*", Principal={"AWS": "arn:aws:iam::1:root"}), "deny s3:DeleteObject", "principal"),
         (deny("DeleteObject", "b/*", NotPrincipal={"AWS": "x"}), "deny s3:DeleteObject", "NotPrincipal"),
@@ -131,21 +126,53 @@ def test_malformed_denials(change: dict[str, Any]) -> None:
         parse_policy(document(deny("PutObject", "b/*") | change), "b")
 
 
-def test_an_accepted_policy_never_grants_a_denied_key() -> None:
+@pytest.mark.parametrize(
+    "statement",
+    [
+        deny("DeleteObject", "b/*"),
+        deny("GetObject DeleteObjectVersion", "b/*"),
+        deny("DeleteBucket", "b"),
+        deny("*", "b/private/*"),
+        deny_all_but("GetObject", "b/*"),
+    ],
+)
+def test_only_a_stored_policy_can_deny_changes_and_allow_nothing(statement: dict[str, Any]) -> None:
+    assert parse_policy(document(statement), "b") == NOTHING
+    assert parse_new_policy(document(READ, statement), "b") == READS
+    with pytest.raises(UnsupportedPolicy, match=r"^statement 1: cannot deny .*does not restrict access keys"):
+        parse_new_policy(document(statement), "b")
+
+
+@pytest.mark.parametrize(
+    ("statement", "denied", "others"),
+    [
+        (deny("gET?bject", "b/p*"), ["p", "pub/a"], ["a/p"]),
+        (deny("*", "b/*.key"), ["a.key", "a/b\n.key"], ["a.keys"]),
+        (deny("GetObject", "b/[ab]?"), ["[ab]c"], ["ac", "[ab]"]),
+        (deny("Get*", "b/home/${aws:username}/x"), ["home/a/x"], ["homes"]),
+        (deny_all_but("PutObject", "b/a"), ["a"], ["a/b"]),
+    ],
+)
+def test_denied_keys(statement: dict[str, Any], denied: list[str], others: list[str]) -> None:
+    text = document(READ, statement)
+    found = denied_reads(text, "b")
+    assert found is not None
+    assert list(filter(found.denies_key, denied + others)) == denied
+    assert has_exceptions(text, "b")
+    assert not has_exceptions(document(statement), "b")
+
+
+def test_the_checks_of_a_prefix_agree_with_those_of_its_keys() -> None:
     rng = random.Random(1)
     keys = ["".join(rng.choices("ab/", k=rng.randint(1, 4))) for _ in range(200)]
-    accepted = 0
-    for _ in range(1000):
-        allowed = "".join(rng.choices("ab/", k=rng.randint(1, 3))) + "*" * rng.randint(0, 2)
-        denied = "".join(rng.choices("aabb/*?", k=rng.randint(1, 3)))
-        try:
-            access = parse_policy(document(allow("GetObject", f"b/{allowed}"), deny("Get*", f"b/{denied}")), "b")
-        except UnsupportedPolicy:
-            continue
-        accepted += 1
-        for key in keys:
-            assert matches(access.readable, key) == (fnmatchcase(key, allowed) and not fnmatchcase(key, denied))
-    assert accepted > 300
+    for _ in range(300):
+        pattern = "".join(rng.choices("aabb/*?", k=rng.randint(1, 3)))
+        prefix = "".join(rng.choices("ab/", k=rng.randint(0, 2)))
+        denied = denied_reads(document(deny("GetObject", f"b/{pattern}")), "b")
+        assert denied is not None
+        outcomes = [denied.denies_key(prefix + key) for key in keys]
+        assert denied.may_deny_keys(prefix) or not any(outcomes)
+        assert all(outcomes) or not denied.denies_all_keys(prefix)
 
 
 def test_an_import_keeps_the_reads_that_no_denial_restricts() -> None:
@@ -153,5 +180,7 @@ def test_an_import_keeps_the_reads_that_no_denial_restricts() -> None:
     part = supported_part(document(everything, deny("DeleteObject", "b/*")), "b")
     assert part is not None
     assert parse_policy(part, "b") == READS
-    assert supported_part(document(everything, deny("GetObject", "b/secret")), "b") is None
+    part = supported_part(document(everything, deny("GetObject", "b/secret")), "b")
+    assert part is not None
+    assert has_exceptions(part, "b")
     assert supported_part(document(everything, deny("PutObject", "b/*", NotPrincipal="*")), "b") is None

@@ -1,7 +1,6 @@
 """``raftfs bucket``: the top-level directories as S3 buckets, with their settings and usage."""
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -12,9 +11,8 @@ import typer
 from raftfs import limits
 from raftfs.common.amounts import parse_count, parse_size
 from raftfs.common.buckets import ObjectOwnership, PublicAccessBlock
-from raftfs.common.net.tokens import public_share_name
 from raftfs.common.wording import plural
-from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError
+from raftfs.errors import Conflict, InvalidRequest, RaftfsError
 from raftfs_cli.arguments import connection, history_limits
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.arguments.completion import complete_bucket_name, complete_local_path
@@ -23,12 +21,12 @@ from raftfs_cli.commands.files.history_policies import change_limits, confirm_lo
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.bucket_details import describe_bucket, describe_history, describe_versioning
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
-from raftfs_cli.terminal.public_access import SEARCH_S, advise_ending, find_command, name_sources, reporting_activation
+from raftfs_cli.terminal.public_access import SEARCH_S, find_command, reporting_activation
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.transfer import for_each
-lazy from raftfs.models.bucket_policy import parse_policy
+lazy from raftfs.models.bucket_policy import parse_new_policy
 lazy from raftfs.models.buckets import CORS_METHODS, Bucket, BucketSettings, CorsRule
-lazy from raftfs.models.public_access import PublicAccess
+lazy from raftfs.models.public_access import PublicAccess, describe_remaining
 lazy from raftfs.models.validation import build_model
 
 app = typer.Typer(help="Manage S3 buckets, which are the top-level directories.", no_args_is_help=True)
@@ -173,7 +171,8 @@ def set_(
     public: Annotated[
         bool | None,
         typer.Option(
-            "--public/--private", help="Let anyone list and read it, or remove its ACL, policy and public shares."
+            "--public/--private",
+            help="Let anyone list and read it, or end its public shares, policy and ACLs.",
         ),
     ] = None,
     policy: Annotated[str | None, _file_option("An S3 bucket policy")] = None,
@@ -226,18 +225,13 @@ def set_(
     output.result(_bucket_json(bucket, access), *describe_bucket(bucket, access))
     if versioning or object_lock:
         _note_missing_policy(bucket)
-    if public is False and bucket.is_public and not changes.policy:
-        causes = [] if access is None else access.in_effect
-        if causes and causes[0].path != "/":
-            raise Conflict(
-                f"{name} is still public, through {name_sources(causes)}: {advise_ending(causes, f'/{name}')}"
-            )
-        raise Conflict(f"{name} is still public, because / is: end that with `raftfs share delete /`")
-    if public is False and access is not None and access.in_effect and not changes.policy:
-        output.say(f"raftfs: files with their own ACL stay public: {advise_ending(access.in_effect, access.path)}")
-    if public and not _is_listable(bucket, access):
+    if public is False and not changes.policy and access is not None and access.in_effect:
+        raise Conflict(describe_remaining(access.path, access.in_effect))
+    if public and access is not None and any(source.is_denied for source in access.sources):
+        output.say(f"raftfs: the Deny in the policy of {name} still applies")
+    elif public and not _is_listable(bucket, access):
         raise Conflict(
-            f"{name} has the ACL public-read, but is not public, because its public access block or the cluster has "
+            f"{name} has a public share, but is not public, because its public access block or the cluster has "
             "ignore_public_acls: change that with --block-public or `raftfs cluster settings`"
         )
 
@@ -305,7 +299,7 @@ def _read_policy(file: str, bucket: str) -> str:
         return ""
     document = _read_text(file)
     try:
-        parse_policy(document, bucket)
+        parse_new_policy(document, bucket)
     except ValueError as error:
         raise InvalidRequest(f"{file}: {error}") from None
     return document
@@ -360,13 +354,12 @@ async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) ->
     """Make the changes, and yield the subject of each. Public access is ended first and granted last."""
     name = present.name
     path = f"/{name}"
-    if changes.public is False or changes.policy == "":
+    if changes.public is False:
+        await client.buckets.make_private(name)
+        yield "public access"
+    if changes.policy == "":
         await client.buckets.set_policy(name, None)
         yield "policy"
-    if changes.public is False and present.public:
-        with suppress(NotFound):  # another client may have deleted it
-            await client.shares.delete(public_share_name(path))
-        yield "ACL"
     if changes.tags:
         tags = {key: value for key, value in (present.tags or {}).items() if key not in changes.tags}
         tags |= {key: value for key, value in changes.tags.items() if value}
@@ -390,7 +383,7 @@ async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) ->
         yield "policy"
     if changes.public:
         await client.shares.create(path, public=True)
-        yield "ACL"
+        yield "public share"
 
 
 def _note_missing_policy(bucket: Bucket) -> None:

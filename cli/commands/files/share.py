@@ -2,8 +2,6 @@
 
 import math
 import sys
-from contextlib import suppress
-from functools import partial
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -13,13 +11,12 @@ from raftfs import limits
 from raftfs.common.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.common.net.addresses import names_this_machine
 from raftfs.common.redaction import redact
-from raftfs.errors import ConfigError, NotFound
+from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.public_access import advise_ending, name_sources
 lazy from raftfs.client import AsyncClient
-lazy from raftfs.client.api.transfer import for_each
 lazy from raftfs.models import ShareEntry
 
 app = typer.Typer(help="Manage share links and public paths, which give read access without a token.")
@@ -98,7 +95,7 @@ def delete(
 @connection.with_client_options
 def revoke_acls(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Remove the ACL public-read from every file and directory key at or below PATH."""
-    count = connection.run_with_client(partial(_revoke_acls, path))
+    count = connection.run_with_client(lambda client: client.shares._remove_acls(path))
     output.result({"path": path, "revoked_acls": count}, f"{path}: ACLs revoked: {count:,}")
     _warn_if_still_public(path)
 
@@ -119,21 +116,6 @@ def _warn_about_limitations(link: str, entry: ShareEntry, requested_s: float) ->
         output.say(
             "raftfs: this link works only on this host; to share it, use an --endpoint that other hosts can reach"
         )
-
-
-async def _revoke_acls(top: str, client: AsyncClient) -> int:
-    """Make the public versions at or below a path private, and return their number."""
-    entry = await client.stat(top)
-    public = [entry.path] if entry.public else []
-    if entry.type == "directory":
-        public += [one.path async for one in client.list(top, recursive=True) if one.public]
-
-    async def make_private(path: str) -> None:
-        with suppress(NotFound):  # it was deleted or moved since, so it is no longer public
-            await client.shares.set_public(path, False)
-
-    await for_each(public, make_private, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-    return len(public)
 
 
 def _print_shares(shares: list[ShareEntry]) -> None:

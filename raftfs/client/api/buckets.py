@@ -2,17 +2,20 @@
 
 import builtins
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TypedDict, Unpack
 
 from raftfs import models
 from raftfs.client.api.namespace import Namespace, call
+from raftfs.client.api.shares import Shares
 from raftfs.client.http.encoding import named_target, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.common import buckets as stored
+from raftfs.common import paths
 from raftfs.common.buckets import ObjectOwnership, VersioningStatus
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import InvalidRequest
+from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.models.validation import build_model
 
 # A TypedDict evaluates its annotations at once, which would import the models. An alias is evaluated on first use.
@@ -95,11 +98,36 @@ class Buckets[C](Namespace[C]):
         - ``if_match``: raise PreconditionFailed unless the bucket has this ``revision``.
 
         The other properties of a bucket have their own calls: ``admin.history_policies.set``, ``shares.create`` with
-        ``public=True``, ``set_policy``, ``admin.quotas.set`` and ``admin.retention.enable``. Raises NotFound, and
-        ObjectLocked for suspending versioning under object lock.
+        ``public=True``, ``make_private``, ``set_policy``, ``admin.quotas.set`` and ``admin.retention.enable``. Raises
+        NotFound, and ObjectLocked for suspending versioning under object lock.
         """
         body = build_model(models.buckets.BucketPatch, if_match=if_match, **settings)
         return await self._write("PATCH", _bucket_url(name), body, models.buckets.Bucket, timeout)
+
+    @call
+    async def make_private(self, name: str) -> None:
+        """End all public access to a bucket: its public shares, its policy, its ACL and the ACLs of its objects. Share
+        links stay, and so does a policy that only denies. Raises NotFound, and Conflict if ``/`` keeps it public."""
+        shares = Shares(self._client)
+        bucket = await self.show(name)
+        path = f"/{bucket.name}"
+        sources = (await shares._explain(path)).sources
+        for source in sources:
+            if source.name is not None and source.type != "policy" and source.path != paths.ROOT:
+                with suppress(NotFound):  # another client may have deleted it
+                    await shares.delete(source.name)
+        denies = bucket.policy is not None and models.bucket_policy.denied_reads(bucket.policy, bucket.name) is not None
+        if not denies:  # first, because the search for ACLs can take long
+            await self.set_policy(bucket.name, None)
+        await shares._remove_acls(path)
+        # Deleting a Deny exposes what it hides, so that comes last, and only if nothing else could then allow access.
+        allows = any(source.type == "policy" for source in sources)
+        is_root_shared = any(source.path == paths.ROOT and source.name is not None for source in sources)
+        if denies and allows and not is_root_shared:
+            await self.set_policy(bucket.name, None)
+        if remaining := (await shares._explain(path)).in_effect:
+            remaining.sort(key=lambda source: source.path)  # the share of / has to end before a Deny does
+            raise Conflict(models.public_access.describe_remaining(path, remaining))
 
     @call
     async def delete(self, name: str, *, force: bool = False, timeout: float | None = None) -> None:
@@ -116,7 +144,7 @@ class Buckets[C](Namespace[C]):
     @call
     async def set_policy(self, bucket: str, document: str | None) -> None:
         """Replace a bucket's S3 policy atomically. None deletes it, and revokes the public shares in the bucket, except
-        its ACL. Raises NotFound, InvalidRequest."""
+        one of the whole bucket with listing. Raises NotFound, InvalidRequest."""
         target = named_target("policies", bucket)
         if document is None:
             await self._delete(target, None)

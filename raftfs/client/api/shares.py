@@ -1,11 +1,14 @@
 """``fs.shares``: share links, public paths and public versions, which need no token to read."""
 
 import builtins
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any
 
+from raftfs import limits
 from raftfs.client.api.namespace import Namespace, call
+from raftfs.client.api.transfer import for_each
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import named_target
 from raftfs.common import paths
@@ -13,9 +16,9 @@ from raftfs.common.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.common.paths import StorePath
 from raftfs.common.redaction import Secret
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import Forbidden, NotADirectory, NotFound, Unauthorized
+from raftfs.errors import Conflict, Forbidden, NotADirectory, NotFound, Unauthorized
 from raftfs.models import Consistency, Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
-from raftfs.models.public_access import PublicAccess, PublicEntryList
+from raftfs.models.public_access import PublicAccess, PublicEntryList, PublicSource, describe_remaining, in_effect
 from raftfs.models.validation import build_model
 
 _SHARE_LINK_PREFIX = "/s/"
@@ -74,7 +77,7 @@ class Shares[C](Namespace[C]):
             path = paths.normalize(text)
             names = [one.name for one in await self.list(timeout=timeout) if one.path == path]
             if await self._is_public_version(path, timeout):
-                await self.set_public(path, False, timeout=timeout)
+                await self._remove_acl(path, timeout)
             elif not names:
                 raise NotFound(await self._describe_unshared(path))
         else:
@@ -102,10 +105,68 @@ class Shares[C](Namespace[C]):
         - ``version_id``: remove the flag of this older version.
 
         Raises NotFound, and Forbidden if you do not have write permission on the path or its bucket blocks public ACLs.
+        With False, it removes the ACL, and then raises Conflict if the file, or anything in the directory, is still
+        public. The error names the cause.
         """
+        entry = await self._set_flag(path, public, if_match=if_match, version_id=version_id, timeout=timeout)
+        if not public and entry.type == "directory":
+            await self._require_private(entry.path)
+        return entry
+
+    async def _set_flag(
+        self,
+        path: StorePath,
+        public: bool,
+        *,
+        if_match: FileRevision | None = None,
+        version_id: str | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Like ``set_public``, but for a directory, ignore what is in it."""
         normal = paths.normalize(path)
         body = build_model(PublicRequest, path=normal, public=public, if_match=if_match, version_id=version_id)
         return await self._write("POST", "/v1/public", body, Entry, timeout)
+
+    async def _remove_acl(self, path: str, timeout: float | None = None) -> None:
+        """Remove the public flag of the current version, even if something else keeps it public."""
+        try:
+            await self._set_flag(path, False, timeout=timeout)
+        except Conflict as error:
+            if error.outcome != "applied":
+                raise
+
+    async def _remove_acls(self, top: str) -> int:
+        """Remove the public flags at and below a path, even suspended ones, and return their number."""
+
+        async def remove(path: str) -> None:
+            with suppress(NotFound, NotADirectory):  # it was deleted or moved since, so it is no longer public
+                await self._remove_acl(path)
+
+        entry = await self._client.stat(top)
+        count = int(entry.public)
+        if entry.public:
+            await remove(entry.path)
+        if entry.type == "directory":
+            async for page in self._public_pages(top, None):
+                flagged = [one.path for one in page.entries if one.public]
+                await for_each(flagged, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+                count += len(flagged)
+        return count
+
+    async def _require_private(self, path: str, ignored: Callable[[PublicSource], bool] = lambda _: False) -> None:
+        """Raise Conflict if anything at or below a directory is public, except through ``ignored`` sources."""
+        access = await self._explain(path)
+        remaining = [source for source in access.in_effect if not ignored(source)]
+        if not remaining and not access.is_complete:
+            async with aclosing(self._public_pages(path, None)) as pages:
+                async for page in pages:
+                    sources = in_effect(source for entry in page.entries for source in entry.public_sources)
+                    found = next((one for one in sources if one.is_acl_of_object and not ignored(one)), None)
+                    if found is not None:
+                        remaining = [found.model_copy(update={"covers": "contents"})]
+                        break
+        if remaining:
+            raise Conflict(describe_remaining(path, remaining))
 
     async def _create_share(
         self,
@@ -147,7 +208,7 @@ class Shares[C](Namespace[C]):
         except Forbidden, Unauthorized:
             return None
 
-    async def _public_pages(self, path: StorePath, glob: str | None, **read: Any) -> AsyncIterator[PublicEntryList]:
+    async def _public_pages(self, path: StorePath, glob: str | None, **read: Any) -> AsyncGenerator[PublicEntryList]:
         """Yield the public entries below a directory. Raises NotADirectory."""
         target = "/v1/public-entries" + encoding.quote_path(path)
         get_page = partial(self._get, target, PublicEntryList, None, glob=glob, **_freshness(**read))

@@ -454,7 +454,8 @@ class Transaction:
         if_match: FileRevision | None = None,
         version_id: str | None = None,
     ) -> None:
-        """Make a version public or private, like the client's ``shares.set_public``."""
+        """Make a version public or private, like the client's ``shares.set_public``. If a share or a policy would keep
+        it readable, the transaction fails with Conflict."""
         self._add_operation(
             models.transactions.PublicOperation, path=path, public=public, if_match=if_match, version_id=version_id
         )

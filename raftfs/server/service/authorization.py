@@ -325,26 +325,31 @@ class AccessControl:
         if caller is not None and caller.has_role(needed, path):
             return caller
         read = read._replace(path=path)
-        share = await self._find_public_access(read)
+        admission = await self._find_public_access(read)
         if caller is not None and caller.has_access_below(path):
-            if share is not None and not public_shares.allows_listing(share, path):
+            if admission is not None and not public_shares.allows_listing(admission.share, path):
                 return caller  # the share would hide the directories that lead to the caller's own paths
-        elif share is None:
+        elif admission is None:
             # The share may be new, so catch up before the request is rejected.
             try:
                 await self._consensus.barrier(timeout_s=min(timeout_s, TOKEN_ASK_S_MAX))
             except RaftfsError:
                 if needs_quorum:
                     raise
-            share = await self._find_public_access(read)
-        if share is None:
+            admission = await self._find_public_access(read)
+        if admission is None:
             return caller
-        grant = Grant("reader", share.path if public_shares.is_unrestricted(share) else path)
+        share, denials = admission
+        # Denials were checked only for the path of the request.
+        is_whole_share = public_shares.is_unrestricted(share) and not denials
+        role = "list" if public_shares.stands_for_bucket_acl(share) else "reader"
+        grant = Grant(role, share.path if is_whole_share else path)
         if caller is None:
-            return Caller("everybody", [grant], share=share, public_read=read)
-        return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share, public_read=read)
+            return Caller("everybody", [grant], share=share, public_read=read, denials=denials)
+        grants = [*caller.grants, grant]
+        return msgspec.structs.replace(caller, grants=grants, share=share, public_read=read, denials=denials)
 
-    async def _find_public_access(self, read: public_shares.PublicRead) -> Share | None:
+    async def _find_public_access(self, read: public_shares.PublicRead) -> public_shares.Admission | None:
         now_ms = self._consensus.clocks.time_ms()
         if read.lists_root and self._reader.run_query(read_public_shares, read.path, now_ms):
             return await self._list_thread.call(lambda reader: public_shares.find_public_access(reader, read, now_ms))
@@ -474,8 +479,12 @@ class AccessControl:
         read = caller.public_read
         if read.lists_root and reader is self._reader:
             read = read._replace(listing_prefix=None)
-        if not public_shares.is_still_public(reader, share, read, now_ms):
+        denials = public_shares.find_denials(reader, read, now_ms)
+        if not public_shares.is_still_public(reader, share, denials, read, now_ms):
             raise Unauthorized(f"{read.path} is not publicly readable")
+        if read.listing_prefix is not None and denials and denials != caller.denials:
+            detail = "the bucket policy changed during the request: try again"  # it decides which metadata is listed
+            raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
 
     def authorize(self, command: Command) -> Command:
         """Raise Forbidden unless the current caller may execute the command. Return the form of it that was authorized

@@ -28,6 +28,7 @@ class Caller(msgspec.Struct):
     # the share through which the caller reads (current state only); None if its token grants the access
     share: Share | None = None
     public_read: public_shares.PublicRead | None = None  # the request that ``share`` allows, unless that is a link
+    denials: public_shares.Denials = {}  # those that applied when ``public_read`` was admitted
     requests_per_s: int = 0
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
@@ -66,7 +67,7 @@ class Caller(msgspec.Struct):
     def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
         if self.is_trusted:
             return True
-        grants = self.grants if self.write_policy is None else anonymous_writers.exact_grants(self.write_policy, path)
+        grants = self.grants if self.write_policy is None else _anonymous_grants(self.write_policy, path)
         allowed = permissions.actions_at(grants, path, is_directory=is_directory)
         if isinstance(role, str):
             return permissions.actions_of(role) <= allowed
@@ -142,6 +143,13 @@ class CallerScope:
 
     def __exit__(self, *_: object) -> None:
         _caller.reset(self._before)
+
+
+def _anonymous_grants(policy: Share, path: str) -> list[Grant]:
+    grants = anonymous_writers.exact_grants(policy, path)
+    if public_shares.is_key_denied(public_shares.denials_of([policy]), path):  # or a copy would reveal it
+        return [grant for grant in grants if "get" not in permissions.actions_of(grant.role)]
+    return grants
 
 
 def _expands_to(grant: Grant, path: str) -> bool:

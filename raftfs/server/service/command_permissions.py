@@ -224,7 +224,8 @@ class CommandAuthorizer:
                 yield required_actions.to_publish(lists=True), command.path
                 yield ",".join(sorted({action for action, _ in writable})), command.path
             case commands.SetBucketPolicy() | commands.SetPublic():
-                yield required_actions.to_publish(lists=isinstance(command, commands.SetBucketPolicy)), command.path
+                # The flag of a bucket's directory can be its ACL, which allows listing.
+                yield required_actions.to_publish(lists=buckets.is_bucket_path(command.path)), command.path
             case commands.ShareRevoke():
                 shared = self._reader.run_query(read_share, name=command.name)
                 path = paths.ROOT if shared is None else shared.path

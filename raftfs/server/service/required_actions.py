@@ -77,6 +77,9 @@ def to_set_metadata(command: commands.SetMetadata) -> str:
     elif TAGS_KEY in keys:
         actions.append("tag")
         keys.remove(TAGS_KEY)
+    if buckets.is_bucket_path(command.path) and keys & buckets.LISTING_MARK.keys():
+        actions.append("publish")
+        keys -= buckets.LISTING_MARK.keys()
     if keys or command.content_type is not None or not actions:
         actions.append("put")
     return ",".join(actions)

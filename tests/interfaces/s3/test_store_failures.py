@@ -24,8 +24,7 @@ def test_bucket_that_cannot_be_looked_up_does_not_count_as_existing(endpoint: En
     assert caught.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
 
 
-def test_failure_after_a_write_says_what_was_applied(endpoint: Endpoint) -> None:
-    expected = "InternalError.*The bucket was created"
-    with failing_gateway(endpoint, "POST /v1/shares") as other, pytest.raises(ClientError, match=expected):
-        other.create_bucket(Bucket="half-created", ACL="public-read")
-    assert not endpoint.fs.buckets.show("half-created").is_public
+def test_failure_after_a_write_says_what_was_applied(endpoint: Endpoint, bucket: str) -> None:
+    expected = "InternalError.*The policy was deleted"
+    with failing_gateway(endpoint, f"GET /v1/public/{bucket}") as other, pytest.raises(ClientError, match=expected):
+        other.delete_bucket_policy(Bucket=bucket)

@@ -329,7 +329,7 @@ def test_policies_are_removed_and_hidden_contents_need_a_second_confirmation(
     client.buckets.set_policy("open", json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
     client.shares.create("/open", public=True)
     log_in(browser, cluster, "buckets/open")
-    browser.find(SETTING, "Public, through the ACL public-read and a bucket policy")
+    browser.find(SETTING, "Public, through a public share and a bucket policy")
     press(browser, "Make private: Public access")
     browser.find("dialog pre", "s3:GetObject")
     submit(browser, "Make private")

@@ -48,9 +48,7 @@ def go_to(browser: Browser, address: str) -> None:
     browser.run(f"document.getElementById('notices').replaceChildren(); location.hash = {address!r}")
 
 
-def test_make_private_ends_shares_below_and_names_what_remains(
-    browser: Browser, cluster: LocalCluster, client: Client, s3: Any
-) -> None:
+def test_make_private_ends_shares_and_acls(browser: Browser, cluster: LocalCluster, client: Client, s3: Any) -> None:
     client.write("/mixed/<b>site/page", b"x", parents=True)
     client.shares.create("/mixed/<b>site", public=True)
     s3.put_object(Bucket="mixed", Key="logo", Body=b"x", ACL="public-read")
@@ -58,13 +56,11 @@ def test_make_private_ends_shares_below_and_names_what_remains(
     browser.find(SETTING, "Public, through the ACL public-read of /mixed/logo and the public share of /mixed/<b>site")
     browser.click("main button", "Make private")
     browser.find("dialog[open]", "This revokes the public share of /mixed/<b>site.")
-    browser.find("dialog[open]", "The bucket will stay public through the ACL public-read of /mixed/logo.")
     submit(browser, "Make private")
-    browser.find(".notice", "mixed is still public, through the ACL public-read of /mixed/logo")
+    browser.find(".notice", "Made mixed private")
     assert not is_readable(cluster, "/mixed/%3Cb%3Esite/page")
-    assert is_readable(cluster, "/mixed/logo")
+    assert not is_readable(cluster, "/mixed/logo")
     browser.wait_gone("main button", "Make private")
-    browser.find(SETTING, "raftfs share revoke-acls /mixed")
     go_to(browser, "buckets")
     assert "Not by share or policy" in browser.find(".table tr", "mixed").text
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from raftfs import limits
-from raftfs.common.buckets import CREATION_MARK, BucketConfiguration
+from raftfs.common.buckets import CREATION_MARK, LISTING_MARK, BucketConfiguration
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.errors import Forbidden
 from raftfs.server.service.caller import Caller
@@ -96,8 +96,10 @@ REQUIRED = [
     (c.Delegate("/b/f", LEASE, 1), "lock:/b/f lock:/lease"),
     (c.ShareCreate("s", "/b"), "publish:/b get:/b list:/b"),
     (c.ShareCreate("s", "/b", lists=False), "publish:/b get:/b"),
-    (c.ShareRevoke("link"), "publish:/b/f"),
+    (c.ShareRevoke("share"), "publish:/b/f"),
     (c.SetPublic("/b/f", True), "publish:/b/f get:/b/f"),
+    (c.SetPublic("/b", True), "publish:/b get:/b list:/b"),
+    (c.SetMetadata("/b", {**LISTING_MARK}), "publish:/b"),
     (c.SetPublic("/b/f", False), "publish:/b/f"),
     (c.SetBucketPolicy("p", "/b", c.BucketPolicy("{}", ["*"], [])), "publish:/b get:/b list:/b"),
     (c.SetBucketPolicy("p", "/b", c.BucketPolicy("{}", [], [], [("put", "*")])), "publish:/b get:/b list:/b put:/b"),
@@ -167,7 +169,7 @@ def state(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
         ):
             must(driver, command)
         sharer = driver.reader.run_query(find_token, name="revoked")
-        driver.do(c.ShareCreate("link", "/b/f", bytes(32), creator="revoked"), token=sharer.id)
+        driver.do(c.ShareCreate("share", "/b/f", creator="revoked"), token=sharer.id)
         must(driver, c.TokenRevoke("revoked"))
         must(driver, c.Transaction([], [], marker=STANDBY))
         yield driver

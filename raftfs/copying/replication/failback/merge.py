@@ -172,7 +172,7 @@ class FailbackMerge:
         if present is None or not present.public or (present.type, present.chunks) != (entry.type, entry.chunks):
             return
         with suppress(NotFound, NotADirectory):
-            await self._promoted.shares.set_public(entry.path, False)
+            await self._promoted.shares._remove_acl(entry.path)
             log.warning("%s made %s private: made it private on the other cluster too", self._name, entry.path)
 
     async def _merge_removal(self, path: str) -> None:

@@ -214,7 +214,7 @@ def _needs(call: S3Call, operation: S3Operation) -> Iterator[_Need]:
         if operation.name == "DeleteBucket" and forced_deletion.is_forced(call.request):
             actions = "writer"  # MinIO has an action of its own for this
         if operation.name == "CreateBucket" and call.request.header("x-amz-acl") == PUBLIC_READ:
-            actions += ",publish,get,list"  # the nodes would reject the ACL only after creating the bucket
+            actions += ",publish,get,list"
         yield _Need(actions, call.bucket_path, is_directory=True)
 
 

@@ -21,7 +21,7 @@ from raftfs.interfaces.s3.operations.listing import decode_token, encode_continu
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
 from raftfs.interfaces.s3.protocol import lock_headers
-from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_implemented_error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import is_bucket_name
 from raftfs.interfaces.s3.protocol.xml import time_from_ms
 from raftfs.models import Entry, Grant
@@ -117,13 +117,9 @@ async def create_bucket(call: S3Call) -> Response:
     wants_lock = lock_headers.wants_bucket_lock(call.request)
     wants_acl = call.request.header("x-amz-acl") == PUBLIC_READ
     try:
-        await _create_directory(call, settings, wants_lock=wants_lock)
+        await _create_directory(call, settings, wants_lock=wants_lock, wants_acl=wants_acl)
     except errors.AlreadyExists, errors.PreconditionFailed:
         await _require_same_bucket(call, settings, wants_lock=wants_lock, wants_acl=wants_acl)
-    else:
-        if wants_acl:
-            with already_applied("The bucket was created"):
-                await public_access.make_bucket_public(call)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
@@ -139,10 +135,10 @@ async def _require_same_bucket(call: S3Call, settings: BucketChanges, *, wants_l
             "The bucket exists without object lock. Enable versioning for it, then use PutObjectLockConfiguration",
             BucketName=call.bucket,
         )
-    if wants_acl and not await public_access.has_own_share(call, call.bucket_path):
+    if wants_acl and not await public_access.has_own_acl(call, call.bucket_path):
         raise S3Error(
             "BucketAlreadyOwnedByYou",
-            "The bucket exists, and its ACL was not changed. To publish all of its objects, use PutBucketAcl",
+            "The bucket exists, and its ACL was not changed. To let anyone list it, use PutBucketAcl",
             BucketName=call.bucket,
         )
     differs = any(read_setting(entry.metadata, name) != value for name, value in settings.items())
@@ -150,7 +146,7 @@ async def _require_same_bucket(call: S3Call, settings: BucketChanges, *, wants_l
         raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket)
 
 
-async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
+async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool, wants_acl: bool) -> None:
     if not wants_lock:
         settings = {**settings, "expendable_history": True}
     changes = Transaction()
@@ -158,6 +154,8 @@ async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock
     if settings:
         changes.configure_bucket(call.bucket, **settings)
     changes.set_metadata(call.bucket_path, CREATION_MARK)
+    if wants_acl:
+        public_access.add_bucket_acl(changes, call.bucket_path)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
     await call.store._commit(changes)
@@ -317,7 +315,8 @@ async def put_ownership_controls(call: S3Call) -> Response:
     ownership = _validate_object_ownership("none" if rule is None else rule.required_text("ObjectOwnership").strip())
     await stat_bucket(call)
     if ownership == public_access.OWNER_ENFORCED:
-        if await public_access.is_public_path(call, call.bucket_path):
+        path = call.bucket_path
+        if await public_access.is_public_path(call, path) or await public_access.has_own_acl(call, path):
             raise S3Error("InvalidBucketAclWithObjectOwnership")
         for each in await call.store.shares.list():
             if (

@@ -249,9 +249,12 @@ async def stat_object(
 async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
     """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
     try:
-        return await call.for_lookups().store.first_entry_in_key_order(path)
+        first = await call.for_lookups().store.first_entry_in_key_order(path)
     except errors.Unauthorized, errors.Forbidden:  # a public key can be read, but not listed
         with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
             if (found := await call.store.stat(path)).public:
                 return found
         raise
+    if call.store is call.anonymous_store and first is not None and first.path == path:
+        return await call.store.stat(path)  # and a key that can be listed need not be readable
+    return first

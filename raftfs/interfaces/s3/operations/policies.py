@@ -18,6 +18,7 @@ from raftfs.models.bucket_policy import (
     UnsupportedPolicy,
     find_overlap,
     matches,
+    parse_new_policy,
     parse_policy,
     supported_access,
 )
@@ -37,10 +38,11 @@ async def get_policy(call: S3Call) -> Response:
 
 
 async def _find_shares(call: S3Call) -> list[PublicSource]:
-    """Return the bucket's ACL and the public shares in or above it, even suspended ones. This uses the gateway's token,
-    so authorize the request before revealing them."""
+    """Return the public shares in or above the bucket, even suspended ones. This uses the gateway's token, so authorize
+    the request before revealing them."""
     access = await call.gateway_store.shares._explain(call.bucket_path)
-    return [source for source in access.sources if source.type != "policy" and not source.is_acl_of_object]
+    named = [source for source in access.sources if source.name is not None]
+    return [source for source in named if source.type != "policy" and not source.is_acl_of_object]
 
 
 async def get_policy_status(call: S3Call) -> Response:
@@ -71,7 +73,7 @@ async def put_policy(call: S3Call) -> Response:
     try:
         text = data.decode()
         written = shown_shares.split_written(text) if is_minio else WrittenPolicy(text, [], False)
-        access = parse_policy(_EMPTY_POLICY if written.document is None else written.document, call.bucket)
+        access = parse_new_policy(_EMPTY_POLICY if written.document is None else written.document, call.bucket)
     except (MalformedPolicy, UnicodeDecodeError) as error:
         raise S3Error("MalformedPolicy", f"Invalid policy: {error}") from None
     except UnsupportedPolicy as error:
@@ -155,6 +157,7 @@ async def delete_policy(call: S3Call) -> Response:
     await call.store.buckets.set_policy(call.bucket, None)
     if ends_all:
         with already_applied("The policy was deleted"):
+            await public_access.remove_bucket_acl(call)
             shares = await _find_shares(call)
         await _end_shares(call, shares)
     return Response(status=204)

@@ -1,13 +1,16 @@
 """Anonymous access through the only two supported ACLs, ``private`` and ``public-read``.
 
-A public bucket is a directory that the store shares publicly, including all its objects. A public object is a version
-with the store's public flag, so an overwrite is private again, as in S3. The nodes enforce both, and the public access
-block. An ACL only adds access: a ``private`` object is readable if its bucket's ACL or policy says so.
+Both are the store's public flag. That of an object belongs to its version, so an overwrite is private again, as in S3.
+That of a bucket lets anyone list it (``buckets.has_listing_acl``). A public share of the path is shown as the ACL too.
+The nodes enforce all of them, and the public access block. An ACL only adds access: an object that is uploaded as
+``private`` is readable if a share or its bucket's policy says so.
 """
 
+from contextlib import suppress
 from typing import Final
 
 from raftfs import errors
+from raftfs.client.api.transactions import Transaction
 from raftfs.common import buckets, permissions
 from raftfs.common.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.common.net.tokens import public_share_name
@@ -24,31 +27,26 @@ PRIVATE: Final = "private"
 
 async def is_public_path(call: S3Call, path: str) -> bool:
     """Return True if a share that counts as an ACL lets anonymous clients read the path, whether or not it exists."""
-    return await call.probe.has_public_acl(path, "shares")
+    return await call.probe.has_public_acl(path)
 
 
 async def has_own_acl(call: S3Call, path: str) -> bool:
     """Return True if this very bucket or object has the ACL ``public-read``. Clients copy what they read, so access
     through a directory above it does not count. Nor does a suspended ACL, as on AWS."""
-    if not await call.probe.has_public_acl(path, "all" if call.key else "shares"):
-        return False
     sources = await _find_own_sources(call, path)
-    # The flag of a bucket's own directory exposes no object, so it is not the bucket's ACL.
     return any(source.type == "acl" and source.is_acl_of_object == bool(call.key) for source in sources)
 
 
 async def has_own_share(call: S3Call, path: str) -> bool:
     """Return True if the path has a public share that the ACL ``private`` ends."""
-    if not await is_public_path(call, path):
-        return False
-    sources = await _find_own_sources(call, path)
-    return any(source.name == public_share_name(path) for source in sources)
+    shares = [source for source in await _find_own_sources(call, path) if source.name == public_share_name(path)]
+    return any(share.listing or share.type == "acl" for share in shares)
 
 
 async def _find_own_sources(call: S3Call, path: str) -> list[PublicSource]:
-    """Return what was set on the path itself and is in effect."""
+    """Return what was set on the path itself and is not suspended. A policy's ``Deny`` does not change an ACL."""
     access = await call.gateway_store.shares._explain(path)
-    return [source for source in access.in_effect if source.path == path]
+    return [one for one in access.sources if one.path == path and (one.is_denied or not one.is_suspended)]
 
 
 def requested_acl(call: S3Call) -> Acl:
@@ -102,18 +100,27 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
         return False
 
 
-async def make_bucket_public(call: S3Call) -> None:
-    """Allow anonymous clients to list the bucket and to read all its objects."""
-    if await has_own_share(call, call.bucket_path):
+async def set_bucket_acl(call: S3Call) -> None:
+    """Allow anonymous clients to list the bucket. A client that writes back the ACL of a share changes nothing."""
+    if await has_own_acl(call, call.bucket_path):
         return
+    changes = Transaction()
+    add_bucket_acl(changes, call.bucket_path)
     try:
-        await call.store.shares.create(call.bucket_path, public=True)
+        await call.store._commit(changes)
     except errors.NotFound:
-        pass  # another client has removed it
-    except errors.AlreadyExists as error:
-        raise S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy") from None
-    except RaftfsError as error:
-        raise to_s3_error(error) from None
+        raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
+
+
+def add_bucket_acl(changes: Transaction, path: str) -> None:
+    changes.set_metadata(path, buckets.LISTING_MARK)
+    changes.set_public(path)
+
+
+async def remove_bucket_acl(call: S3Call) -> None:
+    with suppress(errors.NotFound):  # another client has deleted the bucket
+        if (await call.gateway_store.stat(call.bucket_path)).public:
+            await call.store.shares._remove_acl(call.bucket_path)
 
 
 async def withdraw_share(call: S3Call, path: str) -> None:
@@ -128,6 +135,7 @@ async def withdraw_share(call: S3Call, path: str) -> None:
 
 
 async def make_bucket_private(call: S3Call) -> None:
+    await remove_bucket_acl(call)
     await withdraw_share(call, call.bucket_path)
     if await is_public_path(call, call.bucket_path):
         raise S3Error(

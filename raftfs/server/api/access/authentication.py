@@ -236,12 +236,13 @@ def _is_public_access_probe(request: Request, caller: Caller) -> bool:
 
 def describe_public_read(request: Request) -> PublicRead:
     prefix = None if request.route == "files" else request.text_parameter("prefix")
+    read = PublicRead(request.path, prefix, is_archive=request.route == "archive")
     probe = request.headers.get(header_names.ACL_ONLY)
     if probe is None:
-        return PublicRead(request.path, prefix)
+        return read
     if probe not in _PROBE_SCOPES:
         raise InvalidRequest(f"the header {header_names.ACL_ONLY} must be 'all' or 'shares'")
-    return PublicRead(request.path, prefix, _PROBE_SCOPES[probe])
+    return read._replace(scope=_PROBE_SCOPES[probe])
 
 
 @lru_cache(256)

@@ -117,7 +117,7 @@ def _search_page(path: str, cursor: str | None, now_ms: int, reader: Reader) -> 
         if not stat.is_public:
             continue
         for source in in_effect(sources.explain(stat.path, stat, with_contents=False)):
-            if source.name is None:
+            if source.name is None and source.path == stat.path:
                 return [source.model_copy(update={"covers": "contents"})], page.next
     return [], page.next
 

@@ -3,6 +3,7 @@ another. ``raftfs.copying.portable`` is the client."""
 
 import sqlite3
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -10,7 +11,9 @@ from raftfs import errors, limits
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import HOLD_PREFIX
+from raftfs.compatibility.formats import Since
 from raftfs.models import configuration as models
+from raftfs.models.bucket_policy import has_exceptions
 from raftfs.models.configuration import ADMIN_SECTIONS, SECRET_SECTIONS, SECTIONS, SITE_SETTINGS
 from raftfs.server.api.cluster.configuration_records import bucket_record, import_command, to_record
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -115,8 +118,17 @@ class ConfigurationRoutes(RouteGroup):
         for section, record in body:
             if record is not None:
                 request.subject = f"{section}:{record.key}"
+                self._require_enforceable(record)
                 await self.service.proposer.write(import_command(record), write)
         return Response(status=204)
+
+    def _require_enforceable(self, record: object) -> None:
+        """A member of the previous release would serve all that a policy allows, and ignore its ``Deny``."""
+        if not isinstance(record, models.PublicShareRecord) or record.policy is None:
+            return
+        with suppress(ValueError):  # ``import_command`` reports it
+            if has_exceptions(record.policy, record.path[1:]):
+                self.service.proposer.require_data_format(Since.DENIED_READS)
 
     @json_write_endpoint(
         "POST /v1/counters",

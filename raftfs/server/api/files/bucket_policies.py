@@ -5,14 +5,14 @@ from functools import partial
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import policy_share_name
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Forbidden, InvalidRequest, NotFound
-from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, access_of, parse_rules
-from raftfs.server.api.files.policy_denials import require_not_shared, select_denied_reads
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, denied_reads, parse_new_policy, parse_rules
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
-from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
@@ -41,7 +41,8 @@ class BucketPolicyRoutes(RouteGroup):
     @json_write_endpoint(
         "PUT /v1/policies/{name}",
         "Replace the policy of an S3 bucket.",
-        text="Requires `publish,get,list` on the bucket. The policy expires no later than your access token.",
+        text="Requires `publish,get,list` on the bucket. The policy expires no later than your access token, so "
+        "one that denies reads needs a token that does not expire.",
         body=PolicyRequest,
         raises=(NotFound,),
         responses={200: ResponseSpec("The policy was set.", PolicyEntry)},
@@ -50,19 +51,17 @@ class BucketPolicyRoutes(RouteGroup):
         path = bucket_path(request)
         require_role("publish", path)
         try:
-            rules = parse_rules(body.document, path[1:])
+            access = parse_new_policy(body.document, path[1:])
         except ValueError as error:
             raise InvalidRequest(str(error), outcome="not_applied") from None
-        if denials := select_denied_reads(rules):
-            check = partial(require_not_shared, path, denials, self.service.context.consensus.clocks.time_ms())
-            await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), check, needed="publish")
-        access = access_of(rules)
+        if denied_reads(body.document, path[1:]) is not None:
+            self._require_lasting_denial()
         policy = BucketPolicy(body.document, access.readable, access.listable, access.writable)
         try:
             await self._replace(path, policy, write)
         except Forbidden as error:
             # The state machine does not read documents, so it cannot name the statement that grants the most.
-            granted = [rule for rule in rules if rule.is_allowed]
+            granted = [rule for rule in parse_rules(body.document, path[1:]) if rule.is_allowed]
             if not granted:
                 raise
             cause = next((rule for rule in granted if rule.is_write), granted[0])
@@ -71,12 +70,23 @@ class BucketPolicyRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/policies/{name}",
-        "Delete the policy of an S3 bucket, and revoke the public shares in the bucket, except its ACL.",
+        "Delete the policy of an S3 bucket, and revoke the public shares in it, except one of all of it with listing.",
         responses={204: ResponseSpec("The bucket has no policy now.")},
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self._replace(bucket_path(request), None, write)
         return Response(status=204)
+
+    def _require_lasting_denial(self) -> None:
+        """Reject a ``Deny`` of reads that some member would ignore, or that would lapse by itself."""
+        self.service.proposer.require_data_format(Since.DENIED_READS)
+        token = current_caller().record
+        if token is not None and token.expires_at_ms is not None:
+            raise InvalidRequest(
+                "a policy expires with the credentials that set it, and its Deny would then expose objects: set it "
+                "with a token or key that does not expire",
+                outcome="not_applied",
+            )
 
     async def _replace(self, path: str, policy: BucketPolicy | None, write: WriteOptions) -> None:
         await self.service.proposer.write(bucket_policy_command(path, policy), write)

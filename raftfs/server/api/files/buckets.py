@@ -141,7 +141,7 @@ class BucketRoutes(RouteGroup):
         command = configure_command(path, body, body.if_match)
         require_role(required_actions.to_configure(command.names), path)
         await self.service.proposer.read_barrier_as_leader(write)
-        if body.ownership == "BucketOwnerEnforced" and _has_own_acl(self.service.reader, path, self._now_ms()):
+        if body.ownership == "BucketOwnerEnforced" and _shows_public_acl(self.service.reader, path, self._now_ms()):
             detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"
             raise errors.Conflict(detail, outcome="not_applied")
         await self.service.proposer.propose(
@@ -260,7 +260,7 @@ def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None
             **settings,
             "errors": malformed,
             "history_policy": history_policy_model(reader.run_query(find_history_policy, path)),
-            "public": _has_own_acl(reader, path, now_ms),
+            "public": _has_own_share(reader, path, now_ms),
             "policy": read_policy_document(path, now_ms, reader),
             "is_public": any(not source.is_acl_of_object for source in in_effect(sources)),
             "quota": quota_json(quota),
@@ -269,7 +269,11 @@ def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None
     )
 
 
-def _has_own_acl(reader: Reader, path: str, now_ms: int) -> bool:
+def _shows_public_acl(reader: Reader, path: str, now_ms: int) -> bool:
+    return _has_own_share(reader, path, now_ms) or public_shares.find_bucket_acl(reader, path) is not None
+
+
+def _has_own_share(reader: Reader, path: str, now_ms: int) -> bool:
     return any(map(public_shares.is_unrestricted, reader.run_query(read_public_shares_of, path, now_ms)))
 
 

@@ -1,5 +1,6 @@
 """Routes for writes that a JSON body describes: rename, copy, the public flag, undelete, compose and transactions."""
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -44,12 +45,13 @@ from raftfs.server.api.protocol.parameters import (
 )
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import has_role
+from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.directory_targets import find_moved_entry, find_type, resolve_undelete_target
 from raftfs.server.service.files.former_bucket_guard import require_source_in_present_bucket
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.undeletion import undo_last_deletion
+from raftfs.server.service.privacy_check import require_private
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation, Result
 
@@ -140,14 +142,34 @@ class TransactionRoutes(RouteGroup):
         "POST /v1/public",
         "Let anyone read the current version of a file without a token, or stop that.",
         text="Requires `publish,get` on the path. The file is private again once it is overwritten or moved. For a "
-        "directory, this exposes its attributes and metadata, but none of its entries.",
+        "directory, this exposes its attributes and metadata, but none of its entries. If a share or a policy keeps "
+        "it readable, a request to stop that removes the ACL and then fails with 409.",
         query=(ACK,),
         body=PublicRequest,
         responses={200: ENTRY_UPDATED},
-        raises=(errors.NotFound, errors.PreconditionFailed),
+        raises=(errors.NotFound, errors.PreconditionFailed, errors.Conflict),
     )
     async def set_public(self, request: Request, write: WriteOptions, body: PublicRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_set_public_command(body), write))
+        command = _set_public_command(body)
+        result = await self.service.proposer.write(command, write)
+        if not command.public:
+            await self._require_private(command, is_applied=True)
+        return entry_response(result)
+
+    async def _require_private(self, command: commands.SetPublic, *, is_applied: bool) -> None:
+        now_ms = self.service.context.consensus.clocks.time_ms()
+        await self.service.list_thread.call_repeatable(partial(require_private, command, now_ms, is_applied=is_applied))
+
+    async def _check_private_operations(self, command: commands.Transaction, write: WriteOptions) -> None:
+        """Reject a transaction that would leave a version readable which it makes private."""
+        if command.marker is not None or command.authors:  # replication, restores and imports only copy ACLs
+            return
+        operations = [one for one in command.operations if isinstance(one, commands.SetPublic) and not one.public]
+        if operations:
+            await self.service.proposer.read_barrier_as_leader(write)
+        for operation in operations:
+            require_role("publish", operation.path)  # before an error names shares
+            await self._require_private(operation, is_applied=False)
 
     @json_write_endpoint(
         "POST /v1/undelete",
@@ -204,6 +226,7 @@ class TransactionRoutes(RouteGroup):
             request_hash = hash_chunk(body.model_dump_json().encode())  # a retry may be resolved differently
             await self.service.proposer.read_barrier_as_leader(write)
             command, uploads, composed = _parse_transaction(await resolve_directory_targets(body, self._find_type))
+        await self._check_private_operations(command, write)
         return command, await self.service.transactions.run(command, uploads, write, composed, request_hash)
 
     async def _find_type(self, path: str) -> EntryType | None:

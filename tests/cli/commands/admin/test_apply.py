@@ -123,13 +123,23 @@ def test_directory_is_not_reported_private_while_its_parent_exposes_it(raftfs: R
     inner = '[[directories]]\npath = "/shop/orders"\npublic = "no"\n'
     fs.mkdir("/shop/orders", parents=True)
     fs.shares.create("/shop", public=True)
-    assert "stays public, because /shop is" in apply(raftfs, inner).err
+    assert "/shop/orders is still public through the public share of /shop" in apply(raftfs, inner).err
     assert "the public share of /shop remains" in raftfs("share", "revoke-acls", "/shop/orders").err
     assert converge(raftfs, f'{inner}[[directories]]\npath = "/shop"\npublic = "no"') == ["end public access"]
     for pattern, is_exposed in (("images/*", False), ("o*", True)):
         statement = {**allow("GetObject", f"shop/{pattern}"), "Principal": "*"}
         fs.buckets.set_policy("shop", policy(statement))
         assert (apply(raftfs, inner).code != 0) == is_exposed
+
+
+def test_directory_is_not_reported_private_while_something_in_it_is_public(raftfs: Raftfs, fs: Client) -> None:
+    text = '[[directories]]\npath = "/blog"\npublic = "no"\n[[directories]]\npath = "/blog/css"\npublic = "read"\n'
+    converge(raftfs, text)
+    fs.write("/blog/draft", b"x", public=True)
+    assert "through the ACL public-read of /blog/draft" in apply(raftfs, text).err
+    fs.shares.set_public("/blog/draft", False)
+    fs.shares.create("/blog/draft", public=True)
+    assert "through the public share of /blog/draft" in apply(raftfs, text).err
 
 
 def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:

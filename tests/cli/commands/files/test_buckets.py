@@ -56,7 +56,7 @@ def test_set_changes_only_what_it_names(raftfs: Raftfs, home: Path) -> None:
         "history policy 50 versions for 180d",
         "expendable history no",
         "object lock off",
-        "public no, despite the ACL public-read",
+        "public no, despite a public share",
         "public access block ignore_public_acls",
         "ownership none",
         "cors https://example.org: GET, PUT, POST, DELETE, HEAD",

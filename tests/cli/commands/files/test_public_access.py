@@ -95,8 +95,10 @@ def test_bucket_show_searches_the_acls_of_files(raftfs, fs):
     assert answer(raftfs("bucket", "show", "site")) == "yes, through the ACL public-read of /site/zz"
     assert json.loads(raftfs("bucket", "show", "site", "--json").out)["is_public"]
     assert "/site/zz" in raftfs("find", "/site", "--public").out
-    assert "raftfs share revoke-acls /site" in raftfs("bucket", "set", "site", "--private").err
+    assert answer(raftfs("bucket", "set", "site", "--private")) == "no"
+    assert not fs.stat("/site/zz").public
 
+    fs.shares.set_public("/site/zz")
     assert raftfs("bucket", "set", "site", "--ownership", "BucketOwnerEnforced").code == 0
     assert (answer(raftfs("bucket", "show", "site")), listed()) == ("no", "no")
 

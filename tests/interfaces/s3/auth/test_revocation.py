@@ -126,9 +126,9 @@ def test_key_has_no_permissions_or_limits_without_access_control(ways: GatewayPa
     s3 = ways.endpoint._replace(key="narrow", secret=secret).client()
     for _ in range(5):
         s3.put_object(Bucket="bucket", Key="published", Body=b"x", ACL="public-read")
-    s3.put_bucket_acl(Bucket="bucket", ACL="public-read")
+    s3.put_bucket_policy(Bucket="bucket", Policy=policy("bucket", {"*": ["GetObject"]}))
     assert [share.expires_ms for share in fs.shares.list()] == [None]
-    s3.put_bucket_acl(Bucket="bucket", ACL="private")
+    s3.delete_bucket_policy(Bucket="bucket")
 
 
 def test_anonymous_writes_end_with_the_setting(ways: GatewayPair) -> None:

@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 OWNER_GRANT = ("CanonicalUser", "FULL_CONTROL")
+READ_GRANT = ("Group", "READ")
 
 
 def permissions(found: Any) -> list[tuple[str, str]]:
@@ -22,3 +23,9 @@ def policy(bucket: str, patterns: dict[str, list[str]]) -> str:
         for pattern, actions in patterns.items()
     ]
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
+
+
+def with_denial(bucket: str, allowed: dict[str, list[str]], denied: dict[str, list[str]]) -> str:
+    document = json.loads(policy(bucket, allowed))
+    document["Statement"] += [one | {"Effect": "Deny"} for one in json.loads(policy(bucket, denied))["Statement"]]
+    return json.dumps(document)

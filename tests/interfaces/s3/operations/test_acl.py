@@ -14,7 +14,7 @@ from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.access_documents import OWNER_GRANT, permissions
+from tests.interfaces.s3.operations.access_documents import OWNER_GRANT, READ_GRANT, permissions
 from tests.support.s3_errors import error_code
 
 DENIED = ("AccessDenied", "403")
@@ -30,26 +30,56 @@ def everybody(endpoint: Endpoint) -> Any:
     return anonymous_client(endpoint.url)
 
 
-READ_GRANT = ("Group", "READ")
+def test_the_acl_of_a_bucket_allows_only_listing(endpoint: Endpoint, s3: Any, everybody: Any) -> None:
+    bucket = {"Bucket": "open-bucket"}
+    api = f"{endpoint.fs.options.endpoints[0]}/v1"
+    s3.create_bucket(**bucket, ACL="public-read")
+    s3.put_bucket_tagging(**bucket, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    s3.put_object(**bucket, Key="a/", Metadata={"x": "secret"})
+    etag = s3.put_object(**bucket, Key="a/b c.txt", Body=b"hello", Metadata={"x": "secret"})["ETag"]
+    listed = everybody.list_objects_v2(**bucket, Prefix="a/b")["Contents"]
+    assert [(each["Key"], each["ETag"]) for each in listed] == [("a/b c.txt", etag)]
+    everybody.head_bucket(**bucket)
+    for key in ("a/", "a/b c.txt", "none"):
+        assert error_code(everybody.get_object, **bucket, Key=key) in DENIED
+    listing = urllib3.request("GET", f"{api}/dirs/open-bucket?recursive=true").data
+    assert b"b c.txt" in listing
+    assert b"secret" not in listing
+    assert urllib3.request("GET", f"{api}/archive/open-bucket").status == 401
+    assert permissions(s3.get_bucket_acl(**bucket)) == [OWNER_GRANT, READ_GRANT]
+    assert permissions(s3.get_object_acl(**bucket, Key="a/b c.txt")) == [OWNER_GRANT]
+    assert s3.get_bucket_policy_status(**bucket)["PolicyStatus"]["IsPublic"]
+    for key in ("a/", "a/b c.txt"):
+        s3.put_object_acl(**bucket, Key=key, ACL="private")
+
+    s3.put_bucket_acl(**bucket, ACL="private")
+    assert permissions(s3.get_bucket_acl(**bucket)) == [OWNER_GRANT]
+    assert error_code(everybody.list_objects_v2, **bucket) in DENIED
 
 
-def test_public_bucket_is_readable_anonymously_until_it_is_made_private(s3: Any, everybody: Any) -> None:
-    s3.create_bucket(Bucket="open-bucket", ACL="public-read")
-    s3.put_object(Bucket="open-bucket", Key="a/b c.txt", Body=b"hello", Metadata={"x": "y"})
-    found = everybody.get_object(Bucket="open-bucket", Key="a/b c.txt", Range="bytes=1-2")
+def test_the_flag_of_a_bucket_is_not_its_acl(endpoint: Endpoint, s3: Any, everybody: Any, bucket: str) -> None:
+    endpoint.fs.shares.set_public(f"/{bucket}")
+    assert error_code(everybody.list_objects_v2, Bucket=bucket) in DENIED
+    assert permissions(s3.get_bucket_acl(Bucket=bucket)) == [OWNER_GRANT]
+
+
+def test_the_share_of_a_bucket_is_shown_as_its_acl(endpoint: Endpoint, s3: Any, everybody: Any, bucket: str) -> None:
+    """Earlier releases stored the ACL as such a share."""
+    endpoint.fs.shares.create(f"/{bucket}", public=True)
+    s3.put_object(Bucket=bucket, Key="a/b c.txt", Body=b"hello", Metadata={"x": "y"}, ACL="private")
+    assert permissions(s3.get_bucket_acl(Bucket=bucket)) == [OWNER_GRANT, READ_GRANT]
+    s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
+    found = everybody.get_object(Bucket=bucket, Key="a/b c.txt", Range="bytes=1-2")
     assert (found["Body"].read(), found["Metadata"]) == (b"el", {"x": "y"})
-    assert everybody.head_object(Bucket="open-bucket", Key="a/b c.txt")["ContentLength"] == 5
-    assert [each["Key"] for each in everybody.list_objects_v2(Bucket="open-bucket")["Contents"]] == ["a/b c.txt"]
-    everybody.head_bucket(Bucket="open-bucket")
-    assert error_code(everybody.get_object, Bucket="open-bucket", Key="none") == "NoSuchKey"
-    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT, READ_GRANT]
-    assert permissions(s3.get_object_acl(Bucket="open-bucket", Key="a/b c.txt")) == [OWNER_GRANT]
-    s3.put_bucket_acl(Bucket="open-bucket", ACL="private")
-    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT]
-    assert error_code(everybody.get_object, Bucket="open-bucket", Key="a/b c.txt") in DENIED
+    assert error_code(everybody.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
+    s3.put_bucket_acl(Bucket=bucket, ACL="private")
+    assert permissions(s3.get_bucket_acl(Bucket=bucket)) == [OWNER_GRANT]
+    assert error_code(everybody.get_object, Bucket=bucket, Key="a/b c.txt") in DENIED
 
 
-def test_anonymous_clients_can_only_read_current_public_objects(s3: Any, everybody: Any, bucket: str) -> None:
+def test_anonymous_clients_can_only_read_current_public_objects(
+    endpoint: Endpoint, s3: Any, everybody: Any, bucket: str
+) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     old = s3.put_object(Bucket=bucket, Key="k", Body=b"secret")["VersionId"]
     assert error_code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
@@ -58,7 +88,7 @@ def test_anonymous_clients_can_only_read_current_public_objects(s3: Any, everybo
     )
     assert error_code(everybody.head_bucket, Bucket=bucket) in DENIED
     s3.put_object(Bucket=bucket, Key="k", Body=b"public")
-    s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
+    endpoint.fs.shares.create(f"/{bucket}", public=True)
     assert everybody.get_object(Bucket=bucket, Key="k")["Body"].read() == b"public"
     assert error_code(everybody.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
     for call, which in (
@@ -187,7 +217,7 @@ def test_acls_ignore_public_access_from_above(
         s3.put_object(Bucket=bucket, Key="d/large", Body=bytes(5 << 20), ACL="private")
         s3.copy_object(Bucket=bucket, Key="d/copy", CopySource=f"{bucket}/d/own", ACL="private")
         s3.create_multipart_upload(Bucket=bucket, Key="d/parts", ACL="private")
-        s3.put_object_acl(Bucket=bucket, Key="d/small", ACL="private")
+        assert error_code(s3.put_object_acl, Bucket=bucket, Key="d/small", ACL="private") == "NotImplemented"
         for key in ("d/small", "d/large", "d/copy"):
             everybody.head_object(Bucket=bucket, Key=key)
             assert permissions(s3.get_object_acl(Bucket=bucket, Key=key)) == [OWNER_GRANT]

@@ -1,6 +1,5 @@
 """Policies with statements that grant nothing, as applications set them at startup."""
 
-import json
 from typing import Any
 
 import pytest
@@ -8,13 +7,7 @@ import urllib3
 from botocore.exceptions import ClientError
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.access_documents import policy
-
-
-def with_denial(bucket: str, allowed: dict[str, list[str]], denied: dict[str, list[str]]) -> str:
-    document = json.loads(policy(bucket, allowed))
-    document["Statement"] += [one | {"Effect": "Deny"} for one in json.loads(policy(bucket, denied))["Statement"]]
-    return json.dumps(document)
+from tests.interfaces.s3.operations.access_documents import policy, with_denial
 
 
 def test_only_current_objects_become_readable(endpoint: Endpoint, s3: Any, bucket: str) -> None:
@@ -45,19 +38,3 @@ def test_the_rejection_of_anonymous_writes_names_a_write(s3: Any, bucket: str) -
     document = policy(bucket, {"*": ["GetObject", "ListMultipartUploadParts"], "in/*": ["PutObject"]})
     with pytest.raises(ClientError, match=r"AccessDenied.*statement 2: cannot allow s3:PutObject: .*anonymous writes"):
         s3.put_bucket_policy(Bucket=bucket, Policy=document)
-
-
-def test_a_denial_of_what_a_share_allows_is_rejected(endpoint: Endpoint, s3: Any, bucket: str) -> None:
-    def put_denial(pattern: str, action: str) -> None:
-        s3.put_bucket_policy(Bucket=bucket, Policy=with_denial(bucket, {}, {pattern: [action]}))
-
-    endpoint.fs.write(f"/{bucket}/site/a", b"x", parents=True)
-    endpoint.fs.shares.create(f"/{bucket}/site", public=True, listing=False)
-    with pytest.raises(ClientError, match=f"statement 1: cannot deny s3:GetObject: the public share of /{bucket}/site"):
-        put_denial("site/a", "Get*")
-    put_denial("sites/*", "GetObject")
-    put_denial("", "ListBucket")
-    s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
-    with pytest.raises(ClientError, match=f"cannot deny s3:ListBucket: the public share of /{bucket} "):
-        put_denial("", "ListBucket")
-    put_denial("*", "PutObject")

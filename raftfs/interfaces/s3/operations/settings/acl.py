@@ -3,7 +3,6 @@
 from typing import Final
 
 from raftfs import errors
-from raftfs.client.api.transactions import Transaction
 from raftfs.common.buckets import NULL_ID, VERSIONING_KEY
 from raftfs.common.http import Response
 from raftfs.errors import RaftfsError
@@ -15,7 +14,6 @@ from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.attributes import OWNER_ID
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.models import Entry, Version
-from raftfs.models.transactions import PublicOperation, TransactionRequest
 
 _ALL_USERS_URI: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 _XSI_TYPE: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type'
@@ -53,7 +51,7 @@ async def put_acl(call: S3Call) -> Response:
     if call.key:
         await _set_object_acl(call, entry, public=acl == PUBLIC_READ)
     elif acl == PUBLIC_READ:
-        await public_access.make_bucket_public(call)
+        await public_access.set_bucket_acl(call)
     else:
         await public_access.make_bucket_private(call)
     return Response()
@@ -73,11 +71,15 @@ async def _set_flag(call: S3Call, *, public: bool) -> None:
     version_id = None if call.is_directory_key else call.request.query.get("versionId")
     if version_id == NULL_ID and not await _has_versioning(call):
         version_id = None
-    operation = PublicOperation(path=call.path, public=public, version_id=version_id)
     try:
-        await call.store._commit(Transaction(TransactionRequest(operations=[operation])))
+        await call.store.shares._set_flag(call.path, public, version_id=version_id)
     except errors.NotFound:
         raise await call.not_found_error("NoSuchKey" if version_id is None else "NoSuchVersion") from None
+    except errors.Conflict as error:
+        if error.outcome != "applied":
+            raise
+        # s3cmd sends the source's ACL after each copy, and 501 is the only failure of that which it tolerates.
+        raise S3Error("NotImplemented", f"An ACL cannot make an exception: {error.detail}") from None
 
 
 async def _has_versioning(call: S3Call) -> bool:

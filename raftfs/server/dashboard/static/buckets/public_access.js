@@ -1,6 +1,6 @@
 // Who can read a bucket without an access token: its ACL, policy and public shares, and its public access block.
 
-import {postJson, request} from "../api/client.js";
+import {encodePath, getJson, postJson, request} from "../api/client.js";
 import {isInside} from "../api/paths.js";
 import {hasAccessControl, hasRole} from "../api/permissions.js";
 import {fetchNow} from "../admin/live_page.js";
@@ -10,7 +10,7 @@ import {editedFields, requireUnchanged} from "../common/edits.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatTime} from "../common/format.js";
 import {notify} from "../common/notifications.js";
-import {ACTION_SEARCH_MS, describeDoubt, fetchPublicAccess, findCommand, isObjectAcl, nameSources, revokeAclsCommand} from "../files/public_sources.js";
+import {ACTION_SEARCH_MS, describeDoubt, fetchPublicAccess, findCommand, nameSources} from "../files/public_sources.js";
 import {fetchBucket, updateBucket} from "./requests.js";
 
 const BLOCK_OPTIONS = [
@@ -19,9 +19,10 @@ const BLOCK_OPTIONS = [
   {field: "block_public_policy", label: "Reject new public policies", s3Name: "BlockPublicPolicy"},
   {field: "restrict_public_buckets", label: "Ignore an existing public policy", s3Name: "RestrictPublicBuckets"},
 ];
+const ROOT_ADVICE = "The share of / can be revoked on the Shared page.";
 const NOTHING_BLOCKED = Object.fromEntries(BLOCK_OPTIONS.map(({field}) => [field, false]));
 
-/** Return the share that is the bucket's ACL public-read, if the caller can revoke it. It has the ACL's expiry. */
+/** Return the public share of the whole bucket, if the caller can revoke it. */
 export async function fetchOwnAcl(bucket) {
   const path = `/${bucket.name}`;
   if (!bucket.public || !hasRole("writer", path)) return null;
@@ -46,58 +47,76 @@ function askToPublish({name}, changed) {
     make("p", {class: "warn"}, "Anyone who can reach the cluster will be able to list and read all files in this bucket, without an access token."));
 }
 
-/** Return true if "Make private" ends a source. It ends neither the ACLs of objects nor a share of /. */
-const belongsToBucket = (source, path) => isInside(source.path, path) && !isObjectAcl(source);
+/** Return true if "Make private" ends a source. It does not end a share of /. */
+const belongsToBucket = (source, path) => isInside(source.path, path);
 
 const sourcesOfBucket = ({path, inEffect, suspended}) => [...inEffect, ...suspended].filter(source => belongsToBucket(source, path));
 
-/** Say how to end the sources that "Make private" does not end. */
-function adviseEnding(sources, path) {
-  const advice = [];
-  if (sources.some(isObjectAcl)) advice.push("Other objects may have an ACL too. ", revokeAclsCommand(path), " removes those ACLs. ");
-  if (sources.some(source => source.path === "/")) advice.push("The share of / can be revoked on the Shared page.");
-  return advice;
+function describeRemainder({path, inEffect}) {
+  const remaining = inEffect.filter(source => !belongsToBucket(source, path));
+  return remaining.length ? make("p", {class: "warn"}, "The bucket will stay public through ", nameSources(remaining), ". ", ROOT_ADVICE) : null;
 }
 
-function describeRemainder(access) {
-  const {path} = access;
-  const remaining = access.inEffect.filter(source => !belongsToBucket(source, path));
-  if (remaining.length) return make("p", {class: "warn"}, "The bucket will stay public through ", nameSources(remaining), ". ", adviseEnding(remaining, path));
-  return access.isComplete ? null : make("p", {}, "It is unknown whether something else keeps the bucket public: ", describeDoubt(access), ".");
+const ignoring = (...codes) => error => {
+  if (!codes.includes(error.code)) throw error;
+};
+
+/** Remove the ACL public-read of the bucket and of everything in it. */
+async function removeAcls(path) {
+  // A conflict means that the ACL is removed, but that something else keeps the path public.
+  const remove = one => postJson("v1/public", {path: one, public: false}).catch(ignoring("not_found", "conflict"));
+  await remove(path);
+  let cursor = null;
+  do {
+    const page = await getJson(`v1/public-entries${encodePath(path)}${cursor ? `?cursor=${encodeURIComponent(cursor)}` : ""}`);
+    for (const entry of page.entries.filter(one => one.public)) await remove(entry.path);
+    cursor = page.next;
+  } while (cursor);
 }
 
-async function reportMadePrivate(name) {
-  const {inEffect, isComplete} = await fetchPublicAccess(`/${name}`, {searchMs: ACTION_SEARCH_MS});
-  if (inEffect.length) notify([`${name} is still public, through `, nameSources(inEffect)], {bad: true});
-  else if (isComplete) notify(`Made ${name} private`);
-  else notify(`Ended the public access of ${name} itself. It is unknown whether objects in it are still public.`);
+const hasDenial = policy => policy !== null && [JSON.parse(policy).Statement].flat().some(({Effect}) => Effect === "Deny");
+
+/** Deleting a Deny exposes what it hides, so that is done only if nothing else could then allow access. */
+function keepsPolicy(policy, sources) {
+  const allows = sources.some(({type}) => type === "policy");
+  return hasDenial(policy) && (!allows || sources.some(({path, name}) => path === "/" && name !== null));
+}
+
+/** End all public access to a bucket, in the order of the library's `buckets.make_private`, and return what remains. */
+async function endPublicAccess({name, policy}) {
+  const path = `/${name}`;
+  const fetchSources = async () => (await getJson(`v1/public${encodePath(path)}`)).sources;
+  const deletePolicy = () => request("DELETE", `v1/policies/${encodeURIComponent(name)}`);
+  const present = (await fetchBucket(name)).policy;
+  if (present !== null) requireUnchanged("the bucket policy", policy, present); // an earlier attempt may have deleted it
+  const sources = await fetchSources();
+  for (const share of sources.filter(one => one.name !== null && one.type !== "policy" && belongsToBucket(one, path))) {
+    await request("DELETE", `v1/shares/${encodeURIComponent(share.name)}`).catch(ignoring("not_found"));
+  }
+  if (!hasDenial(present)) await deletePolicy();
+  await removeAcls(path);
+  if (hasDenial(present) && !keepsPolicy(present, sources)) await deletePolicy();
+  return (await fetchSources()).filter(source => !source.is_suspended);
 }
 
 async function askToMakePrivate(bucket, changed) {
   const {name, policy} = bucket;
-  const [acl, access] = await Promise.all([fetchOwnAcl(bucket), fetchPublicAccess(`/${name}`, {searchMs: ACTION_SEARCH_MS})]);
-  const shares = sourcesOfBucket(access).filter(({type}) => type === "share");
-  let isPolicyLeft = true; // a second attempt continues after the step that succeeded
+  const access = await fetchPublicAccess(`/${name}`);
+  const sources = [...access.inEffect, ...access.suspended];
+  const shares = sourcesOfBucket(access).filter(source => source.name !== null && source.type !== "policy");
   async function makePrivate() {
-    if (isPolicyLeft) {
-      requireUnchanged("the bucket policy", policy, (await fetchBucket(name)).policy);
-      await request("DELETE", `v1/policies/${encodeURIComponent(name)}`); // ends the public shares too, even without a policy
-      isPolicyLeft = false;
-    }
-    if (acl) {
-      await request("DELETE", `v1/shares/${encodeURIComponent(acl.name)}`).catch(error => {
-        if (error.code !== "not_found") throw error;
-      });
-    }
-    await reportMadePrivate(name);
+    const remaining = await endPublicAccess(bucket);
+    if (remaining.length) notify([`${name} is still public, through `, nameSources(remaining)], {bad: true});
+    else notify(`Made ${name} private`);
     changed();
   }
+  const deletesPolicy = policy && (access.failure || !keepsPolicy(policy, sources));
   showForm(`Make ${name} private?`, "Make private", makePrivate,
-    acl ? make("p", {}, "The ACL public-read will be removed.") : null,
+    make("p", {}, "The ACL public-read will be removed from the bucket and from all of its objects."),
     shares.length ? make("p", {}, "This revokes ", nameSources(shares), ".") : null,
     access.failure ? make("p", {}, "This revokes all public shares in the bucket.") : null,
-    policy ? make("p", {class: "warn"}, "This bucket policy will be deleted:") : null,
-    policy ? policyText(policy) : null,
+    deletesPolicy ? make("p", {class: "warn"}, "This bucket policy will be deleted:") : null,
+    deletesPolicy ? policyText(policy) : null,
     describeRemainder(access),
     make("p", {class: "soft"}, "Share links keep working."));
 }
@@ -107,7 +126,7 @@ function describePublicAccess(bucket, access) {
   const lines = [];
   if (inEffect.length) {
     lines.push(make("b", {class: "warn"}, "Public, through ", nameSources(inEffect, path)));
-    if (inEffect.some(source => !belongsToBucket(source, path))) lines.push(adviseEnding(inEffect, path));
+    if (inEffect.some(source => !belongsToBucket(source, path))) lines.push(ROOT_ADVICE);
   } else if (bucket.is_public) {
     lines.push(make("b", {class: "warn"}, "Public"));
     if (access.failure) lines.push(`The cause is unknown: ${access.failure}.`);
@@ -134,11 +153,11 @@ export function publicAccessSetting({bucket, path, cluster, access, ownAcl}) {
   const obstacle = findAclObstacle(bucket, cluster);
   const lines = describePublicAccess(bucket, access);
   const actions = [];
-  if (ownAcl?.expires_ms) lines.push(`The ACL expires ${formatTime(ownAcl.expires_ms)}.`);
+  if (ownAcl?.expires_ms) lines.push(`The public share expires ${formatTime(ownAcl.expires_ms)}.`);
   if (bucket.policy) actions.push(["Show policy", showPolicy]);
   if (hasRole("writer", path)) {
-    const mayHaveShares = access.failure ? bucket.is_public : sourcesOfBucket(access).length > 0;
-    if (ownAcl || bucket.policy || mayHaveShares) actions.push(["Make private", askToMakePrivate]);
+    const mayBePublic = access.failure ? bucket.is_public : !access.isComplete || sourcesOfBucket(access).length > 0;
+    if (ownAcl || bucket.policy || mayBePublic) actions.push(["Make private", askToMakePrivate]);
     if (!bucket.public && !obstacle) actions.push(["Make public", askToPublish]);
   }
   let hint = obstacle;

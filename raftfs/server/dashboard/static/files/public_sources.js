@@ -40,12 +40,10 @@ export async function fetchPublicAccess(path, {searchMs = null, isFile = false} 
   };
 }
 
-/** Before data format 6, the ACL of an object was a share, and so has a name. */
-export const isObjectAcl = ({type, name, path}) => type === "acl" && (name === null || !isTopLevel(path));
-
 export const coversEntry = source => source.covers === "entry";
 
-function nameSource({type, path}, ownPath) {
+function nameSource({type: reported, name, path}, ownPath) {
+  const type = reported === "acl" && name !== null && isTopLevel(path) ? "share" : reported; // S3 shows a bucket's share as its ACL
   if (path === ownPath) return [{acl: "the ACL public-read", policy: "a bucket policy", share: "a public share"}[type]];
   return [{acl: "the ACL public-read of ", policy: "the bucket policy of ", share: "the public share of "}[type], nameElement(path)];
 }
@@ -63,8 +61,6 @@ export function nameSources(sources, ownPath = null) {
 const shellQuote = word => /^[\w/.-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
 export const findCommand = path => make("code", {}, `raftfs find ${shellQuote(path)} --public`);
-
-export const revokeAclsCommand = path => make("code", {}, `raftfs share revoke-acls ${shellQuote(path)}`);
 
 /** Say why an answer is not complete, as the end of a sentence. */
 export function describeDoubt({path, failure}) {
