@@ -10,6 +10,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.portable.configuration import (
     NOUNS,
@@ -23,6 +24,7 @@ from raftfs.copying.portable.configuration import (
 )
 from raftfs.copying.portable.configuration_reader import ConfigurationPoller, read_configuration
 from raftfs.copying.portable.configuration_writer import ROUNDS, SCHEDULE_SETTINGS, apply_changes
+from raftfs.copying.portable.denials import denies_reads, find_missing_denials, has_only_denials, only_denials
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.extras import ACCESS_POLICIES, COMPLETE, extra_of, not_selected_reason
@@ -77,8 +79,13 @@ class ConfigurationReplicator:
         access that was granted during this run still waits."""
         omissions = Omissions()
         self._choose_sections()
-        wanted = await self._read_source(omissions)
+        source = await self._source_poller.read(omissions)
+        wanted = select_paths(source, self._target.marker.paths, omissions)
         present = await self._read_target()
+        if await self._add_denials(wanted, present):
+            present = await self._read_target()
+        self._target.missing_denials = find_missing_denials(source, present)
+        wanted = _without_shares_of(self._target.missing_denials, wanted, omissions)
         differences = compare(wanted, present)
         await self._note_waiting_records(differences)
         if is_final:
@@ -119,13 +126,26 @@ class ConfigurationReplicator:
             await self.replicate(reached)
             self._replicated_access = access
 
+    async def _add_denials(self, wanted: Configuration, present: Configuration) -> bool:
+        """Write the new denials of bucket policies, which never wait for files. Return True if there were any."""
+        missing = find_missing_denials(wanted, present)
+        changes = []
+        for change in compare(wanted, present) if missing else ():
+            if denies_reads(change.new) and change.new.path in missing:
+                policies = filter(None, (change.old, change.new))
+                changes.append(change._replace(old=None, new=only_denials(*policies)))  # a failure keeps the old policy
+        return await self._apply(self._select_requested(changes, Omissions()), Omissions())
+
     async def _revoke_outdated_shares(self, differences: Sequence[Change], reached: StoreRevision | None) -> bool:
         """Revoke the shares that the source has revoked, and those whose replacement has to wait. This comes first,
         because another change may lift what suspends them. Return True if there were any."""
         outdated = [one for one in differences if one.section in _SHARE_SECTIONS and one.old is not None]
         revocations = []
         for change in self._select_requested(outdated, Omissions()):
-            if change.new is None or self._must_wait(change, reached):
+            if denies_reads(change.old):  # which stays until the rest of the change is due
+                if not has_only_denials(change.old) and (change.new is None or self._must_wait(change, reached)):
+                    revocations.append(change._replace(old=None, new=only_denials(change.old)))
+            elif change.new is None or self._must_wait(change, reached):
                 revocations.append(change._replace(new=None))
         return await self._apply(revocations, Omissions())  # the last round repeats and reports what fails
 
@@ -148,10 +168,6 @@ class ConfigurationReplicator:
             self._target_poller = ConfigurationPoller(self._target.client, sections)
             access_sections = [section for section in sections if section in ("settings", *_SHARE_SECTIONS)]
             self._access_poller = ConfigurationPoller(self._source, access_sections)
-
-    async def _read_source(self, omissions: Omissions) -> Configuration:
-        found = await self._source_poller.read(omissions)
-        return select_paths(found, self._target.marker.paths, omissions)
 
     async def _read_target(self) -> Configuration:
         found = await self._target_poller.read(Omissions())
@@ -338,7 +354,21 @@ def _needs_files(change: Change) -> bool:
 def _may_publish(change: Change) -> bool:
     if change.section == "settings":
         return change.key == "ignore_public_acls" and not change.new
-    return change.section in _SHARE_SECTIONS and change.new is not None
+    return change.section in _SHARE_SECTIONS and (change.new is not None or denies_reads(change.old))
+
+
+def _without_shares_of(buckets: Collection[str], wanted: Configuration, omissions: Omissions) -> Configuration:
+    """Leave out the public shares that apply to buckets whose denials the standby lacks."""
+    if not buckets or wanted.public_shares is None:
+        return wanted
+    kept = []
+    for share in wanted.public_shares:
+        applies = share.path == paths.ROOT or any(paths.is_inside(share.path, bucket) for bucket in buckets)
+        if applies and share.policy is None:
+            omissions.add(NOUNS["public_shares"], "the target lacks the bucket policy that restricts it", share.path)
+        else:
+            kept.append(share)
+    return wanted.model_copy(update={"public_shares": kept})
 
 
 def _weakens_history(change: Change, present: Configuration) -> bool:

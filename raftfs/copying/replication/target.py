@@ -14,6 +14,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.failures import SkippedFileList
 from raftfs.errors import NotFound, PreconditionFailed
+from raftfs.models.bucket_policy import DeniedReads
 from raftfs.models.replication import Copied, DirectoryTimes, FailedPath, FollowStatus, Marker, MarkerChange, Progress
 
 log = logging.getLogger(__name__)
@@ -30,6 +31,7 @@ class Standby:
 
     - ``locked_at_source``: the source's directories with object lock, if the standby has any default retention.
     - ``private_buckets``: the buckets that get no public flags for now.
+    - ``missing_denials``: what the source's bucket policies deny and the standby's do not, by the bucket's path.
     - ``lost_etags``: what is yet to be added to that field of ``progress``.
     """
 
@@ -37,6 +39,7 @@ class Standby:
         self.client, self.status = client, status
         self.locked_at_source: list[str] = []
         self.private_buckets = set[str]()
+        self.missing_denials: dict[str, DeniedReads] = {}
         self.lost_etags = 0
         self._warned_of = set[str]()  # the reasons why public files are private here
 
@@ -118,12 +121,23 @@ class Standby:
             reason = (
                 "replicating their flags needs --with policies. Add --compare for the files that are already replicated"
             )
+        elif self._lacks_denial(path):
+            reason = "they arrive before the bucket policy that denies reading them. --compare adds their flags later"
         else:
             return (buckets.bucket_of(path) or path) not in self.private_buckets
         if reason not in self._warned_of:
             self._warned_of.add(reason)
             log.warning("public files such as %s are private on the target: %s", path, reason)
         return False
+
+    def _lacks_denial(self, path: str) -> bool:
+        bucket = buckets.bucket_of(path)
+        denied = self.missing_denials.get(bucket or path)
+        if denied is None:
+            return False
+        if bucket is None:  # the bucket's own ACL allows listing
+            return bool(denied.prefixes)
+        return denied.denies_entry(path.removeprefix(f"{bucket}/"))
 
     def failures(self) -> SkippedFileList:
         """Return a copy of the list of skipped files."""

@@ -14,6 +14,7 @@ from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, pr
 from raftfs.copying.replication.target import Standby
 from tests.copying.replication.clusters import interrupt_large_change
 from tests.copying.replication.standby_checker import catch_up
+from tests.interfaces.s3.operations.access_documents import with_denial
 
 ALL = {"extras": ["all"]}
 IGNORE_ACLS = {"public_access_block": {"ignore_public_acls": True}}
@@ -71,6 +72,35 @@ async def test_flags_need_the_whole_bucket(sites, restriction, caplog):
     await source.buckets.set("whole", **dict.fromkeys(restriction))
     await catch_up(sites, ["/part/d", "/whole"])
     assert await is_readable(target, "/whole/d/f")
+
+
+async def test_a_denial_is_never_left_behind(sites):
+    source, target = sites
+    for bucket in ("part", "whole"):
+        for name in ("own", "shared", "open"):
+            await source.write(f"/{bucket}/d/{name}", b"", parents=True, public=name != "shared")
+        await source.shares.create(f"/{bucket}/d/shared", public=True)
+        await source.buckets.set_policy(bucket, with_denial(bucket, {}, {"d/own": ["Get*"], "d/s*": ["Get*"]}))
+    for _ in range(2):
+        await catch_up(sites, ["/part/d", "/whole"], **ALL)
+        for path in ("/part/d/own", "/part/d/shared", "/whole/d/own", "/whole/d/shared"):
+            assert not await is_readable(target, path), path
+    assert await is_readable(target, "/whole/d/open")
+    assert await target.buckets.show_policy("whole") == await source.buckets.show_policy("whole")
+
+    await source.buckets.set_policy("whole", with_denial("whole", {"*": ["GetObject"]}, {"d/open": ["GetObject"]}))
+    await catch_up(sites, ["/part/d", "/whole"])
+    assert [await is_readable(target, f"/whole/d/{name}") for name in ("own", "open")] == [True, False]
+
+    # The ACL ends on the source before the denial does, and must not be in effect on the standby in between.
+    await source.write("/whole/large", LARGE)
+    await source.buckets.make_private("whole")
+    async with replicating(source, target, tops=["/part/d", "/whole"], rates=SLOW), asyncio.timeout(30):
+        while await is_readable(target, "/whole/d/own"):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        assert not await is_readable(target, "/whole/d/open")
+    await catch_up(sites, ["/part/d", "/whole"])
+    assert await target.buckets.show_policy("whole") is None
 
 
 async def test_flags_end_when_only_a_part_of_their_bucket_is_still_replicated(sites):
