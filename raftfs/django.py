@@ -64,7 +64,7 @@ class Storage(storage.Storage):
         options = self.client.options
         secrets = {redact(one) for one in (options.token, options.jwt) if one and not one.startswith("@")}
         arguments = RedactedList(self._constructor_args[0])
-        keywords = RedactedDict(without_credentials(self._constructor_args[1]))
+        keywords = without_credentials(RedactedDict(self._constructor_args[1]))
 
         def unless_secret(value: object) -> object:
             return None if isinstance(value, str) and value in secrets else value

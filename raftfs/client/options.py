@@ -1,7 +1,7 @@
 """Client configuration. It is pure data, so that a client can be pickled and used after a fork."""
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Self, TypeAlias
 
@@ -174,16 +174,16 @@ def mark_connection_as_implicit(saved: Connection) -> Connection:
     return saved._replace(endpoints=mark_as_implicit(resolve_endpoints(saved.endpoints)))
 
 
-def without_credentials(arguments: Mapping[str, Any]) -> dict[str, Any]:
+def without_credentials(arguments: RedactedDict) -> dict[str, Any]:
     """Return a client's keyword arguments in a form that may be published. ``@FILE`` is no secret, and stays."""
-    public = dict(arguments)
+    public = RedactedDict(arguments)
     for name in ("token", "jwt"):
         if public.get(name) is not None and not str(public[name]).startswith("@"):
             del public[name]
     if isinstance(public.get("connection"), Connection):
         public["endpoints"] = list(public.pop("connection").endpoints)
         public.pop("host", None)  # fsspec's name for the connection
-    return public
+    return dict(public)
 
 
 def create_client_ignoring_env[C: "Configured"](kind: type[C], options: Options) -> C:

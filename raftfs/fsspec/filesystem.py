@@ -199,9 +199,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     def to_dict(self, *, include_password: bool = True) -> dict[str, Any]:
         """Without ``include_password``, fsspec would omit only an option named ``password``. ``to_json`` calls this."""
-        result: dict[str, Any] = super().to_dict(include_password=include_password)
+        result = RedactedDict(super().to_dict(include_password=include_password))
         if include_password:
-            return result
+            return dict(result)
         if isinstance(connection := self.storage_options.get("connection"), Connection):
             result["connection"] = connection  # fsspec has turned it into a list
         return without_credentials(result)
