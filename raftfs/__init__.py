@@ -119,7 +119,7 @@ lazy from raftfs.models.sign_in import (
 )
 lazy from raftfs.models.temporary_keys import TemporaryKey
 lazy from raftfs.models.transactions import OperationResult, TransactionResult
-lazy from raftfs.models.undo import ChangeList, UndoneChange, UndoResult
+lazy from raftfs.models.undo import AuthorChange, AuthorEvent, ChangeList, UndoneChange, UndoResult
 lazy from raftfs.models.users import AccessPolicy, ServiceAccount, User
 
 __version__ = "0.7.0"
@@ -136,6 +136,8 @@ __all__ = [
     "AsyncWatch",
     "AsyncWriter",
     "Author",
+    "AuthorChange",
+    "AuthorEvent",
     "Binding",
     "BindingCondition",
     "Bookmark",

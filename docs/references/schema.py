@@ -65,6 +65,7 @@ SECTIONS = {
         "lifecycle": "The lifecycle rules of each directory, and the schedule of its passes.",
         "lifecycle_hour": "The time of about one revision per hour, to date moves for lifecycle rules.",
         "lifecycle_step": "The intervals that the cluster time skipped, which count towards no age.",
+        "lasting_change": "Who has changed the configuration or permanently deleted versions, which an undo reports.",
         "rule_purge": "Whose lifecycle rules have deleted old versions in each directory.",
         "erasure_queue": "The forgotten versions that await secure erasure.",
         "erasure": "The log indexes of the last request for erasure and of the last erasure seal.",

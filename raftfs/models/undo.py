@@ -4,15 +4,35 @@ from pydantic import Field
 
 from raftfs.common.revisions import StoreRevision
 from raftfs.models.base import _Page, _Request, _Response, _StoreRevision
-from raftfs.models.history import WatchEvent
+from raftfs.models.history import Change, WatchEvent
 
 
-class ChangeList(_Page[WatchEvent]):
+class AuthorChange(Change):
+    """A change by an author. Besides those of a watch, ``change`` can be one of these, which an undo only reports:
+
+    - "configured": a change of a share, bucket policy, credential, quota, rule, lock, snapshot or cluster setting.
+      ``path`` is ``/`` if it concerns the whole cluster.
+    - "erased": versions were permanently deleted.
+
+    ``detail`` says what the author did, if ``change`` does not, as in "set the ACL public-read".
+    """
+
+    detail: str = ""
+
+
+class AuthorEvent(WatchEvent):
+    """The changes of one write. One that changes no file has the revision that was current, and is in every range that
+    includes or begins at that revision."""
+
+    changes: list[AuthorChange]  # type: ignore[assignment]
+
+
+class ChangeList(_Page[AuthorEvent]):
     """One page of an author's changes, newest first. ``next`` is the ``until`` of the following page, or null after the
     last one. A page can be empty without being the last. ``since`` is the revision from the request."""
 
     __items_field__ = "events"
-    events: list[WatchEvent]
+    events: list[AuthorEvent]
     next: StoreRevision | None
     since: StoreRevision
 
@@ -36,10 +56,10 @@ class UndoneChange(_Response):
     - "removed": the author had created it.
     - "moved": a rename was reversed, and ``path`` is the original name.
     - "conflict": left unchanged, because someone else changed it, or the path it was moved from, afterwards.
-    - "lost": left unchanged, because its earlier version is no longer retained. For a directory, it can mean that the
-      author's lifecycle rules have deleted old versions in it.
+    - "lost": left unchanged, because its earlier version is no longer retained. Also reports that the author or
+      their lifecycle rules have permanently deleted versions.
     - "skipped": left unchanged, because the change was copied from a backup or another cluster, and may be much older.
-      Also reports a bucket's setting or a lifecycle rule that needs your attention, and a revoked public ACL.
+      Also reports each change of the configuration that is still in effect, such as a share, and a revoked public ACL.
     - "failed": left unchanged, because the change was rejected, for example by object lock or a quota.
     """
 

@@ -14,8 +14,7 @@ from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.confirmation import continue_question
 lazy from raftfs.client import AsyncClient
-lazy from raftfs.models import WatchEvent
-lazy from raftfs.models.undo import UndoneChange, UndoResult
+lazy from raftfs.models.undo import AuthorChange, AuthorEvent, UndoneChange, UndoResult
 
 _PLANNED: Final = {"restored": "restore", "removed": "remove", "moved": "move back"}
 _PREVIEW_PATHS_MAX: Final = 20
@@ -33,9 +32,9 @@ _Until = Annotated[str | None, typer.Option("--until", metavar="TIME", help="End
 def changes(author: _Author, since: _Since, until: _Until = None) -> None:
     """List the changes that one token or person has made, newest first. Requires admin:/."""
 
-    async def work(client: AsyncClient) -> list[WatchEvent]:
+    async def work(client: AsyncClient) -> list[AuthorEvent]:
         first, last = await _resolve_range(client, since, until)
-        events: list[WatchEvent] = []
+        events: list[AuthorEvent] = []
         while (page := await client.history.changes(author, since=first, until=last)).next is not None:
             events += page.events
             last = page.next
@@ -47,7 +46,7 @@ def changes(author: _Author, since: _Since, until: _Until = None) -> None:
             event.revision,
             output.local_time(event.time_ms),
             one.change,
-            one.path if one.source is None else f"{one.source} -> {one.path}",
+            _describe_change(one),
         )
         for event in events
         for one in reversed(event.changes)
@@ -66,8 +65,9 @@ def undo(
 ) -> None:
     """Undo the changes that one token or person has made, and keep everyone else's. Requires admin:/.
 
-    Paths that someone else has changed afterwards are conflicts, and are left unchanged. Exits with code 1 if some
-    paths were not undone. If the command is interrupted, run it again. It prints how to reverse the undo.
+    Paths that someone else has changed afterwards are conflicts, and are left unchanged. Changes of shares,
+    credentials and settings are listed, but not undone. Exits with code 1 if any change remains. If the command is
+    interrupted, run it again. It prints how to reverse the undo.
     """
     if not (dry_run or yes or (sys.stdin.isatty() and not output.is_json_mode())):
         raise typer.BadParameter("pass --yes to confirm the undo, or --dry-run to preview it")
@@ -127,6 +127,11 @@ def _author_id(caller: str) -> str:
     return "root:root" if caller == "root token" else caller.replace("member ", "member:", caller.startswith("member "))
 
 
+def _describe_change(change: AuthorChange) -> str:
+    text = change.path if change.source is None else f"{change.source} -> {change.path}"
+    return f"{text} ({change.detail})" if change.detail else text
+
+
 def _describe(change: UndoneChange) -> str:
     return f"{change.path} ({change.detail})" if change.detail else change.path
 
@@ -134,10 +139,14 @@ def _describe(change: UndoneChange) -> str:
 def _report(result: UndoResult, author: str, lines: list[str]) -> None:
     left = [one for one in result.changes if one.result not in _PLANNED]
     output.result(result, *(lines or ([] if left else [f"nothing to undo for {author}"])))
-    skipped = [one for one in left if one.result == "skipped"]  # after an initial copy, all files of the author
-    for one in [one for one in left if one.result != "skipped"] + skipped[:_PREVIEW_PATHS_MAX]:
-        output.say(f"raftfs: {one.result}: {one.path}: {one.detail}")
-    if (more := len(skipped) - _PREVIEW_PATHS_MAX) > 0:
+    # After an initial copy, all files of the author are skipped for one reason, which must not hide the other reasons.
+    skipped = Counter[str]()
+    for one in left:
+        if one.result == "skipped":
+            skipped[one.detail] += 1
+        if skipped[one.detail] <= _PREVIEW_PATHS_MAX:
+            output.say(f"raftfs: {one.result}: {one.path}: {one.detail}")
+    if more := sum(max(0, count - _PREVIEW_PATHS_MAX) for count in skipped.values()):
         output.say(f"raftfs: skipped: {plural(more, 'more path')}; --json lists all")
     if any(one.result == "lost" for one in left):
         output.say(

@@ -161,7 +161,8 @@ class History[C](Namespace[C]):
         ``dry_run``, only report what would be done. Requires ``admin:/``. ``timeout`` applies to each request.
 
         The undo is not atomic. After an error, call it again with the same ``since`` to resume. Check the ``result`` of
-        each of the returned ``changes``: a path that cannot be undone does not stop the others.
+        each of the returned ``changes``: a path that cannot be undone does not stop the others, and changes of shares,
+        credentials and settings are only reported.
         """
         body = build_model(
             models.undo.UndoRequest,

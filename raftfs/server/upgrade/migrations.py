@@ -276,6 +276,11 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
     11: (
         # The temporary key that created a link, whose owner is that key's parent; see ``access.link_endings``.
         "ALTER TABLE share ADD COLUMN temporary_key INTEGER",
+        # See ``tables.lasting_changes``.
+        """CREATE TABLE lasting_change (
+            number INTEGER PRIMARY KEY, author TEXT NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL,
+            kind TEXT NOT NULL, path TEXT NOT NULL, name TEXT NOT NULL, old TEXT, new TEXT)""",
+        "CREATE INDEX lasting_change_by_author ON lasting_change (author, revision)",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -72,7 +72,9 @@ TRANSIENT = {
     "the members and the log of one cluster; the counters are exported only to be skipped": (
         "cluster_identity jump membership meta placement sqlite_sequence timeline"
     ),
-    "the history of changes, which is addressed by revisions of one cluster": "event minute rule_purge version_change",
+    "the history of changes, which is addressed by revisions of one cluster": (
+        "event lasting_change minute rule_purge version_change"
+    ),
     "what was deleted permanently, and is absent from the export": "erasure erasure_queue forgotten pruned_history",
     "the progress of background work": (
         "authorship_pruning clock_rewind directory_gone keeping_job lifecycle_hour lifecycle_step pruning"

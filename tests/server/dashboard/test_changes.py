@@ -45,3 +45,17 @@ def test_a_tokens_changes_are_listed_undone_and_redone(browser: Browser, cluster
     browser.click("dialog button", "Undo changes")
     browser.find(".undo-outcome p", "Undone: 2 paths restored.")
     assert (client.read("/report"), client.read("/<b>note")) == (b"bad", b"bad")
+
+
+@pytest.mark.deep
+def test_shares_are_listed_and_reported_as_left(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/site/page", b"x", parents=True)
+    with Client(cluster.url, token=client.admin.tokens.create("publisher", ["writer:/site"])) as publisher:
+        publisher.shares.create("/site")
+        publisher.shares.create("/site", public=True)
+
+    log_in(browser, cluster, "changes/publisher")
+    browser.find(".change-list td", "configured: created the public share")
+    browser.click("main button", "Undo these changes")
+    browser.find(".undo-outcome td", "the author created the share link")
+    browser.find(".undo-outcome td", "the author created the public share")

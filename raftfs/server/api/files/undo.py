@@ -17,8 +17,11 @@ from raftfs.server.state.commands import SnapshotCreate, Transaction
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.queries.listing import serialize_cursor
 from raftfs.server.state.reads.housekeeping import read_cluster_settings
-from raftfs.server.state.undo.changes import Selection, read_changes
+from raftfs.server.state.tables.lasting_changes import UNDO_SNAPSHOT_PREFIX
+from raftfs.server.state.undo.changes import Selection
 from raftfs.server.state.undo.decisions import NOT_EMPTY, UndoStep
+from raftfs.server.state.undo.lasting import find_remaining_changes
+from raftfs.server.state.undo.listing import ListedChange, list_changes
 from raftfs.server.state.undo.planning import UndoCursor, UndoPage, parse_undo_cursor, plan_undo
 
 _CONFLICTS: Final = (errors.PreconditionFailed, errors.AlreadyExists, errors.DirectoryNotEmpty)
@@ -63,9 +66,9 @@ class UndoRoutes(RouteGroup):
 
         def read_page(reader: Reader) -> dict[str, Any]:
             selection = Selection(author, since, reader.revision() if until is None else until)
-            found, next_until = reader.run_query(read_changes, selection, reader.revision(), limit)
+            found, next_until = reader.run_query(list_changes, selection, reader.revision(), limit)
             events = [
-                {"revision": one.revision, "time_ms": one.time_ms, "changes": [*map(change_json, one.changes)]}
+                {"revision": one.revision, "time_ms": one.time_ms, "changes": [*map(_listed_change_json, one.changes)]}
                 for one in found
             ]
             return {"events": events, "next": next_until, "since": since}
@@ -93,13 +96,15 @@ class UndoRoutes(RouteGroup):
             return reader.run_query(plan_undo, selection, reader.revision(), cursor)
 
         page, _ = await self.service.files.query(paths.ROOT, ReadOptions(timeout_s=request.remaining_s()), plan)
-        steps, following, snapshot = page.steps, page.next, f"before-undo-r{started}"
+        steps, following, snapshot = page.steps, page.next, f"{UNDO_SNAPSHOT_PREFIX}{started}"
         if not body.dry_run and any(step.operations for step in steps):
             await self._ensure_reversible(request, snapshot)
             steps = await self._apply(request, steps)
             if page.fallback is not None and not steps[0].operations:
                 steps, following = [], page.fallback
         steps = [*steps, *page.notices]
+        if following is None:
+            steps += await self._find_remaining(request, selection, is_dry_run=body.dry_run)
         return json_response(
             {
                 "changes": [{"path": step.path, "result": step.result, "detail": step.detail} for step in steps],
@@ -109,6 +114,18 @@ class UndoRoutes(RouteGroup):
                 "snapshot": snapshot if self._has_snapshot(snapshot) else None,
             }
         )
+
+    async def _find_remaining(self, request: Request, selection: Selection, *, is_dry_run: bool) -> list[UndoStep]:
+        def find(reader: Reader) -> list[UndoStep]:
+            return reader.run_query(find_remaining_changes, selection)
+
+        try:
+            found, _ = await self.service.files.query(paths.ROOT, ReadOptions(timeout_s=request.remaining_s()), find)
+        except errors.RaftfsError as error:
+            if not is_dry_run:  # the last steps may have been applied
+                error.outcome = "unknown"
+            raise
+        return found
 
     def _has_snapshot(self, name: str) -> bool:
         return any(one.name == name for one in self.service.reader.run_query(load_snapshots))
@@ -139,6 +156,13 @@ class UndoRoutes(RouteGroup):
                 return [_rejected(steps[0], error)]
             return [*await self._apply(request, steps[:half]), *await self._apply(request, steps[half:])]
         return [*steps]
+
+
+def _listed_change_json(listed: ListedChange) -> dict[str, Any]:
+    if listed.change is not None:
+        return change_json(listed.change) | {"detail": listed.detail}
+    unused = {"from": None, "replaced": False, "type": None, "size": None, "revision": None}
+    return {"change": listed.kind, "path": listed.path, "detail": listed.detail, **unused}
 
 
 def _rejected(step: UndoStep, error: errors.RaftfsError) -> UndoStep:

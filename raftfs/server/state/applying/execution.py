@@ -12,6 +12,7 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.access.share_endings import end_shares_after
 from raftfs.server.state.applying.authors import record_authors
 from raftfs.server.state.applying.handlers import create_guarded_handlers
+from raftfs.server.state.applying.lasting_changes import LastingChangeRecorder
 from raftfs.server.state.applying.parts import StateParts
 from raftfs.server.state.command_properties import Changes
 from raftfs.server.state.commands import Code, Envelope, Result
@@ -58,12 +59,15 @@ class CommandExecutor:
             self.counters.buckets += changes is Changes.BUCKET_CACHE
             self.counters.configuration += changes in (Changes.CONFIGURATION, Changes.BUCKET_CACHE)
 
+        recorder = LastingChangeRecorder.start(self._parts, context, command)
         written = self.count_written_rows()
         before = self._meta.revision
         try:
             result = self._handlers[type(command)](context, command)
         except Rejected as rejection:
             return self.rejection_result(rejection, written)
+        if recorder is not None and result.code < Code.NOT_FOUND:
+            recorder.record_success(result)
         if not is_buffered and result.code < Code.NOT_FOUND:
             record_changes_without_events(self._parts.db, self._meta, command)
         if result.stat is not None and result.stat.is_directory and self._meta.format >= Since.DIRECTORY_TIMES:
@@ -84,6 +88,8 @@ class CommandExecutor:
         if self._meta.format >= Since.SHARES_END_WITH_ENTRY:
             ended = end_shares_after(self._parts.db, self._parts.rows, context, change)
             self.counters.configuration += bool(ended)
+            if recorder is not None:
+                recorder.record_ended_shares(ended)
         result = self._parts.tracker.after_operation(context, change, result)
         context.progress.changes.append(with_stored_ids(change, result))
         return result

@@ -29,6 +29,13 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Author | None).decode
 
 
+def author_id(author: Author) -> str:
+    """Return the ``id`` of ``raftfs.models.Author``."""
+    if author.type == "person":
+        return f"person:{author.provider}:{author.subject}"
+    return author.name if author.type == "token" else f"{author.type}:{author.name}"
+
+
 def has_authorship(db: sqlite3.Connection) -> bool:
     return active_format(db) >= Since.AUTHORS
 

@@ -12,19 +12,14 @@ from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Author
 from raftfs.server.state.queries.events import Change, Event
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.tables.authorship import is_delayed, iter_runs, load_authors
+from raftfs.server.state.storage.schema import INTEGER_MAX
+from raftfs.server.state.tables.authorship import author_id, is_delayed, iter_runs, load_authors
+from raftfs.server.state.tables.lasting_changes import iter_lasting_changes
 
 CHANGES_SCAN_EVENTS_MAX: Final = 10_000  # events that one request searches for the changes of an author
 
 _decode_changes = msgspec.msgpack.Decoder(list[Change]).decode
 _decode_author = msgspec.msgpack.Decoder(Author | None).decode
-
-
-def author_id(author: Author) -> str:
-    """Return the ``id`` of ``raftfs.models.Author``."""
-    if author.type == "person":
-        return f"person:{author.provider}:{author.subject}"
-    return author.name if author.type == "token" else f"{author.type}:{author.name}"
 
 
 class Selection(NamedTuple):
@@ -38,11 +33,13 @@ class Selection(NamedTuple):
         return self.since < revision <= self.until and self.is_author(author)
 
     def is_author(self, author: Author | None) -> bool:
-        if author is None:
-            return False
+        return author is not None and author_id(author) == self.id
+
+    @property
+    def id(self) -> str:
         kind, colon, _ = self.author.partition(":")
         is_short = colon and kind not in ("person", "root", "member", "system")
-        return author_id(author) == (f"person:{self.author}" if is_short else self.author)
+        return f"person:{self.author}" if is_short else self.author
 
 
 def require_events_retained(db: sqlite3.Connection, selection: Selection, current: int) -> None:
@@ -67,6 +64,9 @@ def require_known_author(db: sqlite3.Connection, selection: Selection) -> None:
     """Raise NotFound for a name that may be a typo, which must not look like an author who has changed nothing."""
     if selection.author == "root:root" or find_token(db, name=selection.author) is not None:
         return
+    with closing(iter_lasting_changes(db, selection.id, 0, INTEGER_MAX)) as changes:
+        if next(changes, None) is not None:
+            return
     with closing(db.execute("SELECT DISTINCT author FROM authorship ORDER BY revision DESC")) as rows:
         if not any(selection.is_author(_decode_author(data)) for (data,) in rows):
             raise NotFound(

@@ -24,10 +24,10 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.tables.authorship import is_delayed, load_authors
+from raftfs.server.state.tables.authorship import author_id, is_delayed, load_authors
 from raftfs.server.state.tables.namespace import PRUNED_INODE
 from raftfs.server.state.tables.revision_spans import effective_read_revision, last_revision_before_command
-from raftfs.server.state.undo.changes import Selection, author_id, load_event
+from raftfs.server.state.undo.changes import Selection, load_event
 from raftfs.server.state.undo.path_states import (
     PathState,
     find_last_change_in_subtree,

@@ -5,15 +5,13 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 
 from raftfs.common import buckets, paths
-from raftfs.server.state.access.shares import is_share_active, shares_of_token
 from raftfs.server.state.lifecycle.purges import list_purges
 from raftfs.server.state.lifecycle.table import AuthoredRule, list_authored_rules
 from raftfs.server.state.queries.events import Event
-from raftfs.server.state.storage.schema import load_meta
-from raftfs.server.state.tables.authorship import LIFECYCLE, is_delayed
-from raftfs.server.state.undo.changes import Selection, author_id, has_changes
+from raftfs.server.state.tables.authorship import LIFECYCLE, author_id, is_delayed
+from raftfs.server.state.undo.changes import Selection, has_changes
 from raftfs.server.state.undo.decisions import UndoStep
-from raftfs.server.state.undo.path_states import state_at
+from raftfs.server.state.undo.path_states import PathState, state_at
 
 
 def find_reconfigured_buckets(
@@ -95,13 +93,16 @@ def find_deletions_by_rules(db: sqlite3.Connection, selection: Selection) -> Ite
         yield UndoStep(paths.ROOT, "skipped", detail)
 
 
-def find_new_shares(db: sqlite3.Connection, selection: Selection) -> Iterator[UndoStep]:
-    """Yield a notice for each active share that the author's token has created since the start of the range."""
-    query = "SELECT time_ms FROM event WHERE revision <= ? ORDER BY revision DESC LIMIT 1"
-    (start_ms,) = db.execute(query, (selection.since,)).fetchone() or (0,)
-    meta = load_meta(db)
-    for share in shares_of_token(db, selection.author, meta.format):
-        if share.created_ms >= start_ms and is_share_active(db, share, meta.clock_ms):
-            command = shlex.join(["raftfs", "share", "delete", share.path])
-            detail = f"the author has shared it, which an undo leaves as it is: revoke that with `{command}`"
-            yield UndoStep(share.path, "skipped", detail)
+def find_lost_quota(
+    db: sqlite3.Connection, selection: Selection, current: int, before: PathState
+) -> Iterator[UndoStep]:
+    """Yield a notice if a directory that the author has removed had a quota, which a new one at its path lacks."""
+    if not before.is_directory or before.named > selection.since:
+        return
+    query = "SELECT files, bytes FROM quota WHERE inode = ?"
+    quota = db.execute(query, (before.inode,)).fetchone()
+    if quota is None or db.execute(query, (state_at(db, before.path, current).inode,)).fetchone() is not None:
+        return
+    files, size = ("none" if limit is None else str(limit) for limit in quota)
+    command = shlex.join(["raftfs", "quota", before.path, "--files", files, "--bytes", size])
+    yield UndoStep(before.path, "skipped", f"the directory had a quota, which is not restored: run `{command}`")

@@ -28,7 +28,7 @@ from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
 from raftfs.server.state.undo.notices import (
     find_active_rules,
     find_deletions_by_rules,
-    find_new_shares,
+    find_lost_quota,
     find_reconfigured_buckets,
 )
 from raftfs.server.state.undo.path_states import state_at, walk_names
@@ -55,7 +55,8 @@ def parse_undo_cursor(text: str) -> UndoCursor:
 
 class UndoPage(NamedTuple):
     """``next`` is None after the last page. ``fallback``: set if the only step reverses a whole event; if that is
-    rejected, the undo continues there, path by path. ``notices``: what the undo does not reverse."""
+    rejected, the undo continues there, path by path. ``notices``: what the undo does not reverse, except for
+    what ``lasting.find_remaining_changes`` reports."""
 
     steps: list[UndoStep]
     next: UndoCursor | None
@@ -82,7 +83,6 @@ def plan_undo(db: sqlite3.Connection, selection: Selection, current: int, cursor
     notices = [*planner.notices, *find_active_rules(db, selection, page.steps, is_last_page=page.next is None)]
     if page.next is None:
         notices += find_deletions_by_rules(db, selection)
-        notices += find_new_shares(db, selection)
     return page._replace(notices=notices)
 
 
@@ -136,6 +136,8 @@ class _Planner:
                 path = paths.join(top, "/".join(names)) if names else top
                 before = self._decider.state(path, event.since)
                 step = self._decider.decide(path, event, before) if before.is_absent == is_removal else None
+                if not is_removal and not (step is not None and step.is_tree):
+                    self.notices += find_lost_quota(self._db, self._selection, self._current, before)
                 yield step, replace(cursor, walk=number, last=names)
 
     def _walks(self, event: Event) -> list[_Walk]:

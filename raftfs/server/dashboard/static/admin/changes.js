@@ -35,13 +35,16 @@ function actionButton(label, attributes, run) {
   return button;
 }
 
+// Several pages can report the same path, but each thing that was skipped needs its own row.
+const identify = ({path, result, detail}) => JSON.stringify([path, result, result === "skipped" ? detail : ""]);
+
 /** Send all requests of an undo or of its preview. Resolves to the last response, with the changes of all. */
 async function runUndo(selection, onProgress) {
   const changes = new Map();
   let page = {};
   do {
     page = await postJson("v1/undo", {...selection, cursor: page.next});
-    for (const change of page.changes) changes.set(`${change.result} ${change.path}`, change);
+    for (const change of page.changes) changes.set(identify(change), change);
     onProgress?.(changes.size);
   } while (page.next);
   const all = [...changes.values()];
@@ -74,15 +77,17 @@ async function undo(selection, progress) {
 async function askToUndo(selection, title) {
   outcome.querySelector(".problem")?.remove();
   const {done, left, started} = await runUndo({...selection, dry_run: true});
-  if (!done.length) return outcome.replaceChildren(make("p", {}, "There is nothing to undo."), ...leftTable(left));
+  if (!done.length) return outcome.replaceChildren(make("p", {}, left.length ? "Nothing can be undone." : "There is nothing to undo."), ...leftTable(left));
   const progress = make("p", {class: "soft", role: "status"});
   showForm(title, "Undo changes", () => undo({until: started, ...selection}, progress), make("p", {}, `Preview: ${summarize(done)}.`),
-    left.length ? make("p", {class: "warn"}, `${formatPaths(left.length)} will be left unchanged, because of later changes by others or missing versions.`) : null,
+    left.length ? make("p", {class: "warn"}, `${formatPaths(left.length)} will be left unchanged, because of later changes by others, missing versions, or shares and settings that an undo does not reverse.`) : null,
     make("p", {class: "soft"}, "The undo can itself be reversed. If the token was stolen, revoke it first."), progress);
 }
 
+const describe = ({change, detail}) => detail ? `${change}: ${detail}` : change;
+
 const changeRows = events => events.flatMap(({time_ms: ms, changes}) => changes.toReversed().map(change =>
-  [nameElement(change.path), change.from ? make("span", {}, `${change.change} from `, nameElement(change.from)) : change.change, formatTime(ms)]));
+  [nameElement(change.path), change.from ? make("span", {}, `${change.change} from `, nameElement(change.from)) : describe(change), formatTime(ms)]));
 
 /** Show the `rows` found so far and the next page, which starts at the revision `until`. */
 async function showChanges(selection, mine, rows = [], until = undefined) {
@@ -93,7 +98,7 @@ async function showChanges(selection, mine, rows = [], until = undefined) {
     [rows, until] = [[...rows, ...changeRows(page.events)], page.next];
   } while (until !== null && rows.length < wanted);
   if (!rows.length) {
-    const {left} = await runUndo({...selection, dry_run: true}); // it reports the author's shares and lifecycle rules
+    const {left} = await runUndo({...selection, dry_run: true}); // it also reports copied shares, and deletions by rules
     if (mine !== generation) return;
     return listing.replaceChildren(emptyState("history", "No changes", `${selection.author} has changed no files since that time.`), ...leftTable(left));
   }
