@@ -14,12 +14,10 @@ NAME = f"{ROW} .name a"
 FIELD = "#viewer textarea"
 
 
-def open_editor(browser: Browser, name: str, *, is_guessed: bool = False) -> None:
+def open_editor(browser: Browser, name: str) -> None:
     """Open a file from the list in the editor, with the cursor at the start."""
     browser.click(NAME, name)
     browser.click("#viewer button", "Edit")
-    if is_guessed:
-        browser.click("dialog[open] button", "Edit as windows-1252")
     browser.find(FIELD)
 
 
@@ -34,7 +32,6 @@ def test_saving_changes_nothing_but_the_edited_text(browser: Browser, cluster: L
         "dos.txt": (b"\xef\xbb\xbfone\r\ntwo", b"\xef\xbb\xbf+one\r\ntwo"),
         "mixed.txt": (b"one\ntwo\r\nthree\rfour\n", b"+one\ntwo\r\nthree\rfour\n"),
         "middle.txt": (b"\r\ntwo\nthree\r", b"+\r\ntwo\nthree\r"),
-        "old.txt": ("Grüße €\n".encode("cp1252"), "+Grüße €\n".encode("cp1252")),
         "wide.txt": ("Ω\r\n𝄞".encode("utf-16"), "+Ω\r\n𝄞".encode("utf-16")),
         "empty.txt": (b"", b"+"),
     }
@@ -43,7 +40,7 @@ def test_saving_changes_nothing_but_the_edited_text(browser: Browser, cluster: L
         client.write(f"/edited/{name}", before, content_type="text/x-own", metadata=metadata, parents=True)
     log_in(browser, cluster, "/edited")
     for name, (_, after) in texts.items():
-        open_editor(browser, name, is_guessed=name == "old.txt")
+        open_editor(browser, name)
         browser.press("+", Keys.CONTROL + "s")
         wait_until_saved(client, f"/edited/{name}", after)
         entry = client.stat(f"/edited/{name}")
@@ -136,15 +133,29 @@ def test_save_follows_a_file_that_was_renamed_while_editing(
 
 
 @pytest.mark.deep
-def test_unencodable_character_offers_saving_as_utf8(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    client.write("/lacks/a.txt", "Grüße".encode("latin-1"), content_type="text/plain; charset=latin1", parents=True)
-    log_in(browser, cluster, "/lacks")
+def test_lines_between_two_edits_keep_their_endings(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/ends/a.txt", b"one\ntwo\r\nthree\rfour\r\nfive", parents=True)
+    log_in(browser, cluster, "/ends")
     open_editor(browser, "a.txt")
-    browser.press("Ω", Keys.CONTROL + "s")
-    browser.find("dialog[open]", "“Ω” cannot be represented in windows-1252")
-    browser.click("dialog[open] button", "Save as UTF-8")
-    wait_until_saved(client, "/lacks/a.txt", "ΩGrüße".encode())
-    assert client.stat("/lacks/a.txt").content_type == "text/plain; charset=utf-8"
+    browser.press("new", Keys.ENTER, Keys.DOWN, Keys.DOWN, Keys.DOWN, "+", Keys.CONTROL + "s")
+    wait_until_saved(client, "/ends/a.txt", b"new\none\ntwo\r\nthree\r+four\r\nfive")
+
+
+@pytest.mark.deep
+def test_text_can_always_be_saved_somewhere(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/stuck/d/a.txt", b"text", parents=True)
+    log_in(browser, cluster, "/stuck/d")
+    open_editor(browser, "a.txt")
+    browser.press("1")
+    client.remove("/stuck/d", recursive=True)
+    browser.press(Keys.CONTROL + "s")
+    browser.click("dialog[open] button", "Recreate file")
+    wait_until_saved(client, "/stuck/d/a.txt", b"1text")
+    browser.find(".notice", "Saved a.txt")
+    client.admin.quotas.set("/stuck", bytes_max=5)
+    browser.find(FIELD).send_keys("2", Keys.CONTROL + "s")
+    browser.click("dialog[open] button", "Download my text")
+    assert browser.take_download() == browser.find(FIELD).get_attribute("value").encode()
 
 
 def choose_encoding(browser: Browser, encoding: str) -> None:
@@ -152,61 +163,40 @@ def choose_encoding(browser: Browser, encoding: str) -> None:
 
 
 @pytest.mark.deep
-def test_guessed_encoding_is_not_edited_without_asking(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """The file's content type names the wrong encoding. Saving in the chosen one corrects it."""
-    client.write(
-        "/guess/a.txt", "日本語\r\n".encode("shift_jis"), content_type="text/plain; charset=utf-8", parents=True
-    )
-    log_in(browser, cluster, "/guess/a.txt")
-    browser.find("#viewer option:checked", "windows-1252 (guessed)")
-    browser.click("#viewer button", "Edit")
-    browser.click("dialog[open] button", "Cancel")
-    browser.wait_gone("dialog[open]")
-    choose_encoding(browser, "utf-8")
+def test_other_encoding_is_chosen_and_converted(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    data = "日本語\r\n".encode("shift_jis")
+    client.write("/other/a.txt", data, content_type="text/plain; charset=utf-8", parents=True)
+    log_in(browser, cluster, "/other/a.txt")
     browser.find("#viewer .warn", "not valid UTF-8")
     browser.click("#viewer button", "Edit")
     browser.find(".nothing", "Cannot edit this file: it is not valid UTF-8")
     choose_encoding(browser, "shift_jis")
     browser.find("#viewer pre", "日本語")
     browser.click("#viewer button", "Edit")
-    browser.find(FIELD).send_keys("表")
+    browser.click("dialog[open] button", "Edit as UTF-8")
+    browser.find(FIELD).send_keys("é")
     assert not browser.find("#viewer select").is_enabled(), "another encoding would discard the edit"
     browser.press(Keys.CONTROL + "s")
-    wait_until_saved(client, "/guess/a.txt", "表日本語\r\n".encode("shift_jis"))
-    assert client.stat("/guess/a.txt").content_type == "text/plain; charset=shift_jis"
-    browser.find(".notice", "Saved a.txt")
-    browser.find(FIELD).send_keys("é", Keys.CONTROL + "s")
-    browser.click("dialog[open] button", "Save as UTF-8")
-    browser.find("#viewer option:checked", "UTF-8 (detected)")
-    assert client.read("/guess/a.txt") == "表é日本語\r\n".encode()
+    wait_until_saved(client, "/other/a.txt", "é日本語\r\n".encode())
+    assert client.stat("/other/a.txt").content_type == "text/plain; charset=utf-8"
+    browser.find("#viewer option:checked", "Automatic (UTF-8)")
 
 
 @pytest.mark.deep
 def test_encoding_is_chosen_for_one_file(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/chosen/a.txt", "no mark".encode("utf-16-be"), parents=True)
     client.write("/chosen/b.txt", "märk".encode("utf-16"))
-    client.write("/chosen/c.txt", "café".encode("cp1252"))  # in UTF-8, the last byte would start a character
-    client.write("/chosen/d.txt", b"\x87\x90")  # the second of two codes for one character
-    client.write("/chosen/cc.txt", "é".encode(), content_type="text/plain; charset=latin1")
+    client.write("/chosen/c.txt", "Grüße".encode() + b"\xff")
+    client.write("/chosen/d.txt", "café".encode("cp1252"), content_type="text/plain; charset=latin1")
     log_in(browser, cluster, "/chosen")
     browser.click(NAME, "a.txt")
     browser.find(".nothing", "No preview")
     choose_encoding(browser, "utf-16be")
     browser.find("#viewer pre", "no mark")
-    guessed = "windows-1252 (guessed)"
-    for text, encoding in (
-        ("märk", "UTF-16LE with BOM (detected)"),
-        ("café", guessed),
-        ("Ã©", guessed),
-        ("‡", guessed),
-    ):
+    for text, encoding in (("märk", "UTF-16LE with BOM"), ("Grüße\ufffd", "UTF-8"), ("café", "windows-1252")):
         browser.click('#viewer [aria-label="Next file"]')
         browser.find("#viewer pre", text)
-        browser.find("#viewer option:checked", encoding)
-    choose_encoding(browser, "shift_jis")
-    browser.find("#viewer pre", "≒")
-    browser.click("#viewer button", "Edit")
-    browser.find(".nothing", "would change text that you did not edit")
+        browser.find("#viewer option:checked", f"Automatic ({encoding})")
 
 
 @pytest.mark.deep

@@ -74,7 +74,7 @@ def test_csv_separators_are_detected(browser: Browser, cluster: LocalCluster) ->
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_csv_from_excel_is_displayed_in_each_encoding(
     browser: Browser, cluster: LocalCluster, client: Client, encoding: str
 ) -> None:

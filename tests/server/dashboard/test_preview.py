@@ -35,7 +35,7 @@ def test_previews_show_the_content_and_run_no_scripts(browser: Browser, cluster:
     client.write("/shown/sound.wav", silent_wav(seconds=600))
     client.write("/shown/page.html", f"<script>{XSS_SCRIPT}</script>".encode())
     client.write("/shown/paper.pdf", f"<script>{XSS_SCRIPT}</script>".encode(), content_type="application/pdf")
-    client.write("/shown/old.txt", "Grüße\r\n".encode("cp1252"))
+    client.write("/shown/old.txt", "Grüße\r\n".encode("cp1252"), content_type="text/plain; charset=windows-1252")
     client.write("/shown/nothing.bin", bytes(100))
     log_in(browser, cluster, "/shown")
 

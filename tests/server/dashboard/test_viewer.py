@@ -262,6 +262,7 @@ def test_pathological_text_does_not_hang_the_csv_parser(browser: Browser, cluste
 def test_tables_and_text_are_decoded_and_truncated(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/texts/a.csv", 'Name;Text\r\n"Ä; ""b""";"two\r\nlines"\r\nx;1,5\r\n'.encode("utf-16"), parents=True)
     client.write("/texts/b.tsv", b"one,1\ttwo\n" + b"1\t2\n" * 3000)
+    client.write("/texts/bb.csv", b"x," * 249 + b"x\n")
     client.write("/texts/c.txt", "Gr\u00fc\u00dfe\r\n".encode("latin-1"))
     client.write("/texts/d.log", b"line of a log\n" * 60_000)
     client.write("/texts/e.bin", bytes(100))
@@ -275,7 +276,9 @@ def test_tables_and_text_are_decoded_and_truncated(browser: Browser, cluster: Lo
     browser.find(".sheet .soft", "the first 2,000 rows")
     assert browser.texts(".sheet th") == ["one,1", "two"]
     browser.press(Keys.ARROW_RIGHT)
-    browser.find("#viewer pre", "Grüße")
+    browser.find(".sheet .soft", "the first 200 of 250 columns")
+    browser.press(Keys.ARROW_RIGHT)
+    browser.find("#viewer .warn", "not valid UTF-8")
     browser.press(Keys.ARROW_RIGHT)
     browser.find("#viewer .soft", "the first 512 KiB of 820 KiB")
     browser.press(Keys.ARROW_RIGHT)

@@ -40,7 +40,7 @@ async function renderText(entry, target, type, textBytes, encoding) {
   else if (isTable(name, type)) shown = renderCsv(text, name);
   else shown = make("pre", {tabindex: 0, role: "region", "aria-label": `Contents of ${name}`}, text);
   return {decoded, element: make("div", {class: "text"},
-    decoded.isLossy ? make("p", {class: "warn"}, `This file is not valid ${describeEncoding(decoded)}. Invalid bytes are shown as \ufffd.`) : null,
+    decoded.isLossy ? make("p", {class: "warn"}, `This file is not valid ${describeEncoding(decoded)}. Invalid bytes are shown as \ufffd. Choose its encoding in the viewer, or save it as UTF-8.`) : null,
     shown,
     isPartial ? make("p", {class: "soft"}, `Showing the first ${formatBytes(maxBytes)} of ${formatBytes(size)}`) : null)};
 }

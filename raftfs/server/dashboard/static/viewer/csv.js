@@ -62,11 +62,13 @@ export function parseTable(text, name) {
 /** Render a table, with the first row as its header. */
 export function renderCsv(text, name) {
   const [head = [], ...rows] = parseTable(text, name);
-  const width = Math.min(COLUMNS_MAX, Math.max(head.length, ...rows.map(row => row.length)));
+  const fullWidth = Math.max(head.length, ...rows.map(row => row.length));
+  const width = Math.min(COLUMNS_MAX, fullWidth);
   const columns = Array.from({length: width}, (_, i) => i);
   const cell = value => make("td", {class: NUMBER.test(value) ? "number" : null}, value);
   return make("div", {class: "sheet", tabindex: 0, role: "region", "aria-label": `Table of ${name}`}, make("table", {},
     make("thead", {}, make("tr", {}, columns.map(i => make("th", {scope: "col"}, head[i] ?? "")))),
     make("tbody", {}, rows.map(row => make("tr", {}, columns.map(i => cell(row[i] ?? "")))))),
-  rows.length + 1 === ROWS_MAX ? make("p", {class: "soft"}, `Showing the first ${ROWS_MAX.toLocaleString()} rows`) : null);
+  rows.length + 1 === ROWS_MAX ? make("p", {class: "soft"}, `Showing the first ${ROWS_MAX.toLocaleString()} rows`) : null,
+  width < fullWidth ? make("p", {class: "soft"}, `Showing the first ${width} of ${fullWidth.toLocaleString()} columns`) : null);
 }

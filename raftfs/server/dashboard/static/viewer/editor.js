@@ -10,6 +10,7 @@ import {baseName, pathWithSuffix} from "../api/paths.js";
 import {restore} from "../history/restore.js";
 import {TextFile} from "./text_file.js";
 
+const DOWNLOAD_START_MS = 60000;
 const CONFLICT_CODES = ["precondition_failed", "already_exists"];
 
 export class Editor {
@@ -24,14 +25,16 @@ export class Editor {
     this.#field.value = this.#saved = file.text;
   }
 
-  /** Open a file for editing, in the given `encoding` or else the detected one. Return null if the user rejects a guessed
-   *  encoding, in which edits could corrupt the file. `changed` is called when the user types. Throws ApiError. */
+  /** Open a file for editing, in the given `encoding` or else the declared one. Return null if the user rejects its
+   *  conversion to Unicode. `changed` is called when the user types. Throws ApiError. */
   static async open(path, encoding, changed) {
-    const file = await TextFile.read(path, encoding), name = describeEncoding(file.format);
-    const isAccepted = !file.format.isGuess || await askChoice(`Edit as ${name}?`,
-      `The encoding of ${baseName(path)} is a guess, and editing in the wrong encoding corrupts a file. If its text looks wrong, cancel and choose the encoding below the text.`,
-      [["yes", `Edit as ${name}`], ["", "Cancel"]]);
-    return isAccepted ? new Editor(file, changed) : null;
+    const file = await TextFile.read(path, encoding);
+    if (!file.format.encoding.startsWith("utf-")) {
+      const problem = `${baseName(path)} is encoded in ${describeEncoding(file.format)}, but the editor saves only Unicode.`;
+      if (!await askChoice("Convert to UTF-8?", problem, [["yes", "Edit as UTF-8"], ["", "Cancel"]])) return null;
+      file.useUnicode();
+    }
+    return new Editor(file, changed);
   }
 
   /** The encoding in which the text is saved, as `decode` describes it. */
@@ -51,8 +54,18 @@ export class Editor {
 
   /** Save the text. Return the written entry, which may have another path, or null if nothing was saved. */
   save() {
-    this.#saving ??= this.#save(this.#field.value).finally(() => { this.#saving = null; });
+    this.#saving ??= this.#save(this.#field.value).finally(() => {
+      this.#saving = null;
+      this.#restoreCaret();
+    });
     return this.#saving;
+  }
+
+  /** After a click in a dialog, Chromium gives the focus back without the caret, and ignores all typing. */
+  #restoreCaret() {
+    if (document.activeElement !== this.#field) return;
+    this.#field.blur();
+    this.#field.focus();
   }
 
   async #save(text) {
@@ -61,7 +74,7 @@ export class Editor {
     try {
       entry = await this.#write(text);
     } catch (error) {
-      notify(`Could not save ${baseName(path)}: ${error.message}`, {bad: true});
+      await this.#offerDownload(text, error);
       return null;
     }
     if (!entry) return null;
@@ -71,23 +84,24 @@ export class Editor {
     return entry;
   }
 
-  /** Write the text. Ask the user how to proceed after a conflict or an encoding error. */
+  /** Write the text. Ask the user how to proceed after a conflict. */
   async #write(text, options = {}) {
     try {
       return await this.#file.write(text, options);
     } catch (error) {
-      if (error.code === "no_such_character") return this.#offerUtf8(text, options, error);
-      if (error.code === "not_found") return this.#resolveConflict(text, null);
+      if (error.code === "not_found" && !options.condition?.["If-None-Match"]) return this.#resolveConflict(text, null);
       if (!CONFLICT_CODES.includes(error.code)) throw error;
       return this.#resolveConflict(text, await statEntry(this.#file.path).catch(() => null));
     }
   }
 
-  async #offerUtf8(text, options, {message}) {
-    const choice = await askChoice("Save as UTF-8?", `${message}. UTF-8 supports all characters.`, [["yes", "Save as UTF-8"], ["", "Continue editing"]]);
-    if (!choice) return null;
-    this.#file.useUnicode();
-    return this.#write(text, options);
+  /** The text must never be stuck in the editor, whether the cause is a permission, a quota or an outage. */
+  async #offerDownload(text, {message}) {
+    const name = baseName(this.#file.path);
+    if (!await askChoice(`Could not save ${name}`, message, [["yes", "Download my text"], ["", "Continue editing"]])) return;
+    const href = URL.createObjectURL(new Blob([this.#file.toBytes(text)]));
+    make("a", {href, download: name}).click();
+    setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_START_MS);
   }
 
   /** Ask how to proceed after another client changed or deleted the file. `theirs` is the current entry, or null. */

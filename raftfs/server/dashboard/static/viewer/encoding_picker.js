@@ -21,6 +21,6 @@ export class EncodingPicker {
 
   /** Name the encoding of `decoded`, a result of `decode`, if it was detected. */
   showDetected(decoded) {
-    this.#automatic.textContent = decoded && !this.chosen ? `${describeEncoding(decoded)} (${decoded.isGuess ? "guessed" : "detected"})` : "Automatic";
+    this.#automatic.textContent = decoded && !this.chosen ? `Automatic (${describeEncoding(decoded)})` : "Automatic";
   }
 }

@@ -2,7 +2,8 @@
 
 import {encodePath, ApiError, request} from "../api/client.js";
 import {metadataAfterEdit} from "../api/file_attributes.js";
-import {bytesEqual, decode, describeEncoding, encode} from "./encodings.js";
+import {diffLines} from "../history/line_diff.js";
+import {decode, describeEncoding, encode} from "./encodings.js";
 
 export const EDIT_BYTES_MAX = 1024 * 1024;
 
@@ -11,14 +12,6 @@ const DEFAULT_CONTENT_TYPE = "application/octet-stream"; // the server's default
 
 /** Return a content type whose charset, if it has one, is this encoding. */
 const withCharset = (type, encoding) => type.replace(/charset=[^;]+/i, `charset=${encoding}`);
-
-/** Return the length of the common prefix of two arrays, or of their common suffix if `step` is -1. */
-function commonLength(one, other, step, limit) {
-  const from = step > 0 ? 0 : -1;
-  let number = 0;
-  while (number < limit && one.at(from + step * number) === other.at(from + step * number)) number += 1;
-  return number;
-}
 
 export class TextFile {
   #raw; // the result of `decode`
@@ -38,7 +31,6 @@ export class TextFile {
     const bytes = new Uint8Array(await response.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type, {encoding});
     if (!raw) throw new ApiError("it is not a text file");
     if (raw.isLossy) throw new ApiError(`it is not valid ${describeEncoding(raw)}; choose another encoding`);
-    if (!bytesEqual(encode(raw.text, raw), bytes)) throw new ApiError(`saving it as ${describeEncoding(raw)} would change text that you did not edit`);
     const preserved = metadataAfterEdit(headers);
     if (type !== DEFAULT_CONTENT_TYPE) preserved.push(["Content-Type", encoding ? withCharset(type, raw.encoding) : type]);
     return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(preserved));
@@ -48,19 +40,31 @@ export class TextFile {
 
   get text() { return this.#raw.text.replace(LINE_ENDINGS, "\n"); }
 
-  /** Restore the file's line endings. Unchanged lines keep theirs, and new lines get the ending of the first line. */
+  /** Restore the file's line endings. Existing lines keep theirs, and new lines get the ending of the first line. */
   #withLineEndings(text) {
     const ends = this.#raw.text.match(LINE_ENDINGS) ?? [], usual = ends[0] ?? "\n";
     if (ends.every(end => end === usual)) return text.replaceAll("\n", usual);
-    const old = this.text.split("\n"), lines = text.split("\n"), limit = Math.min(old.length, lines.length) - 1;
-    const before = commonLength(old, lines, 1, limit), after = commonLength(old, lines, -1, limit - before);
-    const endOf = i => i < before ? ends[i] : i >= lines.length - 1 - after ? ends[i + old.length - lines.length] : usual;
-    return lines.map((line, i) => i < lines.length - 1 ? line + endOf(i) : line).join("");
+    const lines = text.split("\n");
+    const newEnds = [];
+    let old = 0;
+    let replacedEnds = []; // an edited line is removed, and then added
+    for (const step of diffLines(this.text.split("\n"), lines).script) {
+      if (step === "-") replacedEnds.push(ends[old++]);
+      else if (step === "+") newEnds.push(replacedEnds.shift());
+      else {
+        newEnds.push(ends[old++]);
+        replacedEnds = [];
+      }
+    }
+    return lines.map((line, i) => i < lines.length - 1 ? line + (newEnds[i] ?? usual) : line).join("");
   }
+
+  /** Return the bytes that saving the text would write. */
+  toBytes(text) { return encode(this.#withLineEndings(text), this.#raw); }
 
   /** Save as UTF-8 from now on. */
   useUnicode() {
-    this.#raw = {...this.#raw, encoding: "utf-8", mark: [], isGuess: false};
+    this.#raw = {...this.#raw, encoding: "utf-8", mark: []};
     const type = this.#headers["Content-Type"];
     if (type) this.#headers["Content-Type"] = withCharset(type, "utf-8");
   }
@@ -72,7 +76,8 @@ export class TextFile {
     // In place: programs that have the file open through a mount see the edit, instead of keeping the replaced file.
     const headers = {...this.#headers, ...condition, "Raftfs-In-Place": "true"};
     const options = {body: encode(raw.text, raw), headers};
-    const entry = await (await request("PUT", `v1/files${encodePath(path)}`, options)).json();
+    const query = "If-None-Match" in condition ? "?parents" : ""; // its folder may be gone too
+    const entry = await (await request("PUT", `v1/files${encodePath(path)}${query}`, options)).json();
     if (path === this.path) {
       this.#raw = raw;
       this.revision = entry.revision;

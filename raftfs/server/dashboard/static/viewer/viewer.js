@@ -163,20 +163,13 @@ function showEditorEncoding() {
   encodingPicker.showDetected(editor.format);
 }
 
-/** Save the editor's text, which the user may convert to another encoding on the way. See `Editor.save`. */
-async function save() {
-  const saved = await editor?.save();
-  if (saved && editor) showEditorEncoding();
-  return saved;
-}
-
 /** Return true if it is safe to leave the editor. Ask the user if there are unsaved changes. */
 async function confirmLeave() {
   await editor?.saving;
   if (!editor?.isChanged) return true;
   const choice = await askChoice("Save changes?", `${entry.name} has unsaved changes.`,
     [["save", "Save"], ["drop", "Discard changes"], ["", "Continue editing"]]);
-  if (choice === "save" ? !await save() : !choice) return false;
+  if (choice === "save" ? !await editor.save() : !choice) return false;
   editor = null;
   return true;
 }
@@ -222,7 +215,7 @@ export async function startEditing() {
 }
 
 async function saveText() {
-  const saved = await save();
+  const saved = await editor?.save();
   if (saved && saved.path !== entry.path) {
     replaceUrl(pathUrl(saved.path));
     await show(saved);
