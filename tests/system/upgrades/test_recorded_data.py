@@ -101,7 +101,7 @@ def check_contents(fs: Client, facts: dict[str, Any]) -> None:
 
 
 def check_public_access(fs: Client) -> None:
-    """The ended flag and the file's share are still stored, and must stay without effect."""
+    """The ended flag and the file's share were stored, and must stay without effect."""
     with Client(fs.options.endpoints[0], direct=False) as visitor:
         assert visitor.read("/public/restored/kept") == b"kept"
         with pytest.raises(Unauthorized):
@@ -166,7 +166,10 @@ def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Pa
         with run_moved_node(cluster) as connect, connect() as fs:
             check_contents(fs, facts)
             assert without_new_fields(describe_tree(fs), facts["tree"]) == facts["tree"]
-            assert without_new_fields(describe_configuration(fs), facts["configuration"]) == facts["configuration"]
+            # The switch to format 11 deletes the share of the file that a directory has replaced.
+            shares = [one for one in facts["configuration"]["shares"] if one["path"] != "/public/replaced"]
+            configuration = facts["configuration"] | {"shares": shares}
+            assert without_new_fields(describe_configuration(fs), configuration) == configuration
             if "format_6" in facts:
                 assert without_new_fields(describe_format_6(fs), facts["format_6"]) == facts["format_6"]
                 check_versions_and_users(fs, facts["format_6"], connect)
