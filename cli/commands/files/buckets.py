@@ -11,6 +11,7 @@ import typer
 from raftfs import limits
 from raftfs.common.amounts import parse_count, parse_size
 from raftfs.common.buckets import ObjectOwnership, PublicAccessBlock
+from raftfs.common.disk import text_files
 from raftfs.common.wording import plural
 from raftfs.errors import Conflict, InvalidRequest, RaftfsError
 from raftfs_cli.arguments import connection, history_limits
@@ -28,6 +29,7 @@ lazy from raftfs.models.bucket_policy import parse_new_policy
 lazy from raftfs.models.buckets import CORS_METHODS, Bucket, BucketSettings, CorsRule
 lazy from raftfs.models.public_access import PublicAccess, describe_remaining
 lazy from raftfs.models.validation import build_model
+lazy from raftfs_cli.provisioning.cors_file import parse_cors_document
 
 app = typer.Typer(help="Manage S3 buckets, which are the top-level directories.", no_args_is_help=True)
 
@@ -186,7 +188,7 @@ def set_(
         list[str] | None,
         typer.Option(metavar="ORIGIN", help="Replace the CORS rules with one that allows this origin. Repeatable."),
     ] = None,
-    cors: Annotated[str | None, _file_option("A JSON list of CORS rules")] = None,
+    cors: Annotated[str | None, _file_option("CORS rules in JSON, as on AWS or with the keys of apply files")] = None,
     tag: Annotated[
         list[str] | None, typer.Option(metavar="KEY=VALUE", help="Set a tag; KEY= deletes it. Repeatable.")
     ] = None,
@@ -258,7 +260,7 @@ def _parse_settings(
     if origins:  # scripts need the ETag to complete a multipart upload
         settings["cors"] = [CorsRule(origins=origins, methods=list(CORS_METHODS), headers=["*"], exposed=["ETag"])]
     if cors is not None:
-        settings["cors"] = _read_json(cors)
+        settings["cors"] = None if cors == _NONE else parse_cors_document(_read_json(cors), cors)
     if notifications is not None:
         settings["notifications"] = _read_json(notifications)
     if ownership is not None:
@@ -280,9 +282,9 @@ def _parse_block(text: str) -> PublicAccessBlock | None:
 
 def _read_text(file: str) -> str:
     try:
-        return Path(file).read_text(encoding="utf-8-sig")
-    except UnicodeDecodeError:
-        raise InvalidRequest(f"{file} is not UTF-8 text") from None
+        return text_files.read(Path(file))
+    except text_files.NotTextError as error:
+        raise InvalidRequest(f"{file}: {error}") from None
 
 
 def _read_json(file: str) -> Any:

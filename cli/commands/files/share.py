@@ -9,6 +9,7 @@ import typer
 
 from raftfs import limits
 from raftfs.common.amounts import DAY_S, accept_minutes, parse_duration
+from raftfs.common.disk import text_files
 from raftfs.common.net.addresses import names_this_machine
 from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
@@ -156,7 +157,8 @@ def _parse_expiry(text: str | None) -> float | None:
 def _read_password() -> str:
     if sys.stdin.isatty():
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
-    line = sys.stdin.readline().rstrip("\r\n")
+    text_files.set_detected_encoding(sys.stdin)
+    line = sys.stdin.readline().strip()
     if not line:
         raise ConfigError("--password expects the password on standard input, but the input is empty")
     return line

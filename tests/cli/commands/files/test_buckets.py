@@ -9,7 +9,7 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs_cli.arguments.completion import complete_bucket_name
 from raftfs_cli.terminal.exit_codes import INTERRUPTED
-from tests.cli.conftest import Raftfs
+from tests.cli.conftest import CliResult, Raftfs
 from tests.cli.terminal.typed_answers import QUESTION, terminal
 
 
@@ -131,3 +131,26 @@ def test_apply_sets_a_history_policy_and_bucket_settings(raftfs: Raftfs, home: P
     for wrong in ('history_age = "6m"', "history_age = 5", "history_versions = true", 'tags = { "<" = "" }'):
         (home / "a.toml").write_text(f"{directory}{wrong}\n")
         assert "a.toml" in raftfs("apply", "--check", "a.toml").err, wrong
+
+
+def test_cors_file_may_come_from_aws_or_use_the_keys_of_apply_files(raftfs: Raftfs, home: Path) -> None:
+    def set_cors(document: object) -> CliResult:
+        (home / "cors.json").write_text(json.dumps(document), encoding="utf-16")  # as Windows PowerShell saves it
+        return raftfs("bucket", "set", "cors-files", "--cors", "cors.json", "--json")
+
+    raftfs("bucket", "create", "cors-files")
+    common = {"id": "app", "origins": ["https://app.example.org"], "methods": ["PUT"], "headers": ["*"]}
+    shown = common | {"exposed": ["ETag"], "max_age_s": 3600}
+    aws = {
+        "ID": "app",
+        "AllowedOrigins": ["https://app.example.org"],
+        "AllowedMethods": ["PUT"],
+        "AllowedHeaders": ["*"],
+        "ExposeHeaders": ["ETag"],
+        "MaxAgeSeconds": 3600,
+    }
+    for document in ([aws], {"CORSRules": [aws]}, [common | {"expose_headers": ["ETag"], "max_age_s": "1h"}], [shown]):
+        assert json.loads(set_cors(document).out)["cors"] == [shown]
+    assert "cors.json: rule 2: origins repeats another key" in set_cors([aws, aws | {"origins": ["*"]}]).err
+    assert "cors.json must contain a list of rules" in set_cors(aws).err
+    assert json.loads(set_cors({"CORSRules": []}).out)["cors"] is None

@@ -32,7 +32,7 @@ def test_share_link_is_printed_once_and_listed_until_revoked(raftfs: Raftfs) -> 
 
 def test_share_password_is_read_from_stdin(process: Callable[..., CliResult], raftfs: Raftfs) -> None:
     assert process("share", "create", "/photos", "--password", stdin="").code != 0
-    done = process("share", "create", "/photos", "--password", "--json", stdin="open sesame\n")
+    done = process("share", "create", "/photos", "--password", "--json", stdin="open sesame \r\n")
     assert done.code == 0, done.err
     assert json.loads(done.out)["path"] == "/photos"
     (entry,) = json.loads(raftfs("share", "list", "--json").out)["shares"]
