@@ -53,7 +53,8 @@ def _measure_recovery(directory: Path, objects: int) -> dict[str, Cost]:
     costs = {}
     with _cluster(directory / "source") as source:
         _write_two_versions(source, keys)
-        costs["Backup"] = time_raftfs(["backup", "create", backups, "--endpoint", source.url], servers.pids_of(source))
+        create = ["backup", "create", backups, "--no-secrets", "--endpoint", source.url]
+        costs["Backup"] = time_raftfs(create, servers.pids_of(source))
         with _cluster(directory / "standby") as standby:
             follow = ["replicate", "run", "--from", source.url, "--to", standby.url, "--once"]
             costs["Initial copy to a standby"] = time_raftfs(follow, servers.pids_of(source) + servers.pids_of(standby))

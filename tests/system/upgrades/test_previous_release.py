@@ -235,7 +235,7 @@ def test_rolling_upgrade_under_the_programs_of_the_previous_release(tmp_path: Pa
         output_of(old, "backup", "create", tmp_path / "backup", "--endpoint", cluster.url)
         with closing(backup.open_source(tmp_path / "backup")) as saved:
             report = backup.verify(saved)
-        assert report.findings == []
+        assert {one.kind for one in report.findings} == {"incomplete"}  # there is no key for the credentials
         assert [one.files for one in report.backups] == [len(digests)]
 
         cluster.stop(last)

@@ -79,7 +79,7 @@ async def test_backup_restores_and_its_directory_takes_further_ones(
 ) -> None:
     directory = recording.folder / "backup"
     async with AsyncClient(source.node_urls["n1"]) as client:
-        await backup.create(client, directory)
+        await backup.create(client, directory, secrets=False)
     with closing(backup.open_source(directory)) as saved:
         assert backup.verify(saved).findings == []
         recorded_name = min(saved.names(), key=lambda name: int(name.rpartition("-r")[2]))
@@ -87,7 +87,7 @@ async def test_backup_restores_and_its_directory_takes_further_ones(
         for name, moment in ((recorded_name, "copied"), (new_name, "lagging")):
             with LocalCluster(1, tmp_path / moment) as restored, restored.client() as fs:
                 async with AsyncClient(restored.url) as client:
-                    await backup.restore(client, saved, name=name)
+                    await backup.restore(client, saved, name=name, secrets=False)
                 assert read_digests(fs) == recording.facts(moment)["digests"]
                 assert fs.stat("/unchanged/chunk").metadata["name"] == "chunk"
 

@@ -129,7 +129,7 @@ class BucketScope(CompleteRestore):
         await self._create_bucket()
         self._is_unfinished = True
         self._job.written += await self._write_directories()
-        await self._prepare_for_data(self._configuration)
+        await self._prepare_for_data()
         await self._restore_current_files(Tally(self._job.report, self._size, self._files))
         self._job.size += self._size
 
@@ -148,8 +148,9 @@ class BucketScope(CompleteRestore):
         async with VersionWriter(self._client) as writer:
             await writer.add_directory(replace(self._directory, metadata={UNFINISHED_KEY: self._mark}))
 
-    async def _prepare_for_data(self, wanted: Configuration) -> None:
+    async def _prepare_for_data(self) -> None:
         """Notifications come last, because their receivers have seen these versions before."""
+        wanted = self._configuration
         silent = [one.model_copy(update={"notifications": None}) for one in wanted.buckets or ()]
         early = wanted.model_copy(update={"buckets": silent})
         rejected = Omissions()

@@ -148,7 +148,7 @@ def test_sync_within_the_store_makes_exact_copies(place: TargetFile) -> None:
 
 def test_restore_and_rename_preserve_metadata_exactly(place: TargetFile, tmp_path: Path) -> None:
     original = place.fs.write(f"/{place.bucket}/plain", b"new", metadata={"ctime": "5"})
-    assert run(["backup", "create", str(tmp_path / "backup")]) == 0
+    assert run(["backup", "create", str(tmp_path / "backup"), "--no-secrets", "--no-former-versions"]) == 0
     restores: list[Callable[[], object]] = [
         lambda: place.fs.trash.restore(original.path, revision=original.revision, replace=True),
         lambda: run(["backup", "restore", str(tmp_path / "backup"), "--path", original.path, "--replace"]),
