@@ -15,7 +15,7 @@ SECTIONS = {
         "version": "The last version of each live inode; `content` is NULL for a directory.",
         "version_past": "The ordinary history: the versions that have ended, until they are pruned.",
         "directory_gone": "The pruned directories that still have live rows below them.",
-        "below": "The files and bytes below each directory, and the last change of its names.",
+        "below": "Each directory's files and bytes, its last change of names, and since when it has its owner.",
         "quota": "The limits of each directory that has a quota.",
     },
     "Contents": {

@@ -82,6 +82,7 @@ class Since:
     SHARES_END_WITH_ENTRY: Final = 11  # when their file or directory is deleted or moved away
     DENIED_READS: Final = 11  # every member enforces a bucket policy's ``Deny`` of reads
     LASTING_CHANGES: Final = 11  # a record of the changes that an undo cannot reverse
+    NAME_OWNERSHIP: Final = 11  # a directory that is moved or restored records since when its owner has had the name
     REPLACED_TREES: Final = 11  # a directory that is replaced with its entries is in the list of deletions
     RESTORES_KEEP_SETTINGS: Final = 11  # a restored directory takes over quotas, lifecycle rules and the creation time
     INTERMEDIATE_SAVES: Final = 11  # pruning counts the saves of a mount's open file apart from other versions

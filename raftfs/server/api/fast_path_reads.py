@@ -28,7 +28,9 @@ from raftfs.server.api.files.reading import file_response, head_response, may_ex
 from raftfs.server.consensus import MovableRead
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
+from raftfs.server.service.files.work_budget import OverBudget
 from raftfs.server.service.options import ReadInfo, ReadOptions
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
 lazy from raftfs.common.http import Request
@@ -167,6 +169,9 @@ class FastPathReads:
             request.grants_digest = caller.grants_digest()
         is_lookup = revision is None and LOOKUP in request.headers
         try:
+            if revision is not None:
+                past = VisiblePast(self._service.reader, "get-versions", caller)
+                past.require_revisions_briefly([(request.path, revision)])
             if not request.is_head:
                 opened = files.open_unchecked(request.path, info, revision, caller)
                 ancestors = self._service.reader.run_query(ancestors_revision, request.path) if is_lookup else None
@@ -174,8 +179,10 @@ class FastPathReads:
             if is_lookup:
                 return self._prepare_mount_lookup(call, info)
             return self._prepare_head(call, info, revision)
+        except OverBudget:
+            return call.fall_back_to_slow_path
         except (NotFound, NotADirectory, IsADirectory) as error:
-            miss = files.describe_miss(request.path) if revision is None else None
+            miss = files.describe_miss(request.path, caller) if revision is None else None
             return partial(_send_miss, call, with_miss(error, miss))
 
     def _read_info(self, caller: Caller, options: ReadOptions, age_ms: int | None) -> ReadInfo:

@@ -9,6 +9,7 @@ import msgspec
 
 import raftfs
 from raftfs import limits
+from raftfs.common.buckets import bucket_of
 from raftfs.common.http.conditions import parse_range
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.protocol.local_reads import FallbackReason, LocalRead, LocalResponse, MemberName, ReplicaUnusable
@@ -171,13 +172,13 @@ class _Batch:
         if not caller.has_role("get", read.path):
             return "permission"
         try:
-            return self._look_up_file(read)
+            return self._look_up_file(read, caller)
         except CorruptData, OSError:
             return "state"
         except RaftfsError:  # such as an invalid range
             return "unsupported"
 
-    def _look_up_file(self, read: LocalRead) -> _Lookup:
+    def _look_up_file(self, read: LocalRead, caller: Caller) -> _Lookup:
         bucket = self._state.buckets.state_of(read.path)
         found = (
             self._reader.run_query(stat_path, read.path)
@@ -185,7 +186,11 @@ class _Batch:
             else self._reader.run_query(open_version, read.path)
         )
         if found is None:
-            return LocalResponse(None, bucket.stamp, miss=describe_missing_file(self._reader, bucket, read.path))
+            miss = describe_missing_file(self._reader, bucket, read.path, lambda _marker: True)
+            # The marker may be that of an earlier owner of the key's prefix, which only a node decides.
+            if miss.marker_id and not caller.has_role("get", bucket_of(read.path) or read.path, is_directory=True):
+                return "permission"
+            return LocalResponse(None, bucket.stamp, miss=miss)
         stat = bucket.with_version_id(found if isinstance(found, Stat) else found.stat)
         if stat.is_directory or self._state.has_object_lock(stat):
             return "unsupported"

@@ -8,7 +8,7 @@ A token's validity, and its permissions if those can change, are checked against
 (docs/design/security.md).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Final
@@ -40,11 +40,14 @@ from raftfs.server.service.command_permissions import (
     permissions_to_manage,
 )
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.work_budget import OverBudget
 from raftfs.server.service.history_guard import require_history_stays
 from raftfs.server.service.ignored_acls import without_ignored_acls
+from raftfs.server.service.past_guard import names_the_past, require_own_past
 from raftfs.server.service.quota_guard import require_quotas_stay
 from raftfs.server.service.required_actions import Need
-from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.service.visible_past import VisiblePast
+from raftfs.server.service.workers import ListThread
 from raftfs.server.state import Lease, Reader, commands
 from raftfs.server.state.access import anonymous_writers
 from raftfs.server.state.access.tokens import (
@@ -202,11 +205,16 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
     if has_role("reader", paths.ROOT):
         return found
     tops = readable_roots("list-versions")
+    past = VisiblePast(reader, "list-versions")
+
+    def has_visible_data(top: str, revision: StoreRevision) -> bool:
+        return _path_may_have_existed(reader, top, revision) and past.includes_revision(top, revision)
+
     return [
         one
         for one in found
         if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
-        and any(_path_may_have_existed(reader, top, StoreRevision(one.revision)) for top in tops)
+        and any(has_visible_data(top, StoreRevision(one.revision)) for top in tops)
     ]
 
 
@@ -246,9 +254,7 @@ def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -
 class AccessControl:
     """``tokens_version`` returns a number that changes after each commit that may have changed a token."""
 
-    def __init__(
-        self, context: ServiceContext, list_thread: DatabaseReaderThread, tokens_version: Callable[[], int]
-    ) -> None:
+    def __init__(self, context: ServiceContext, list_thread: ListThread, tokens_version: Callable[[], int]) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._list_thread = list_thread
         self._rates = RateLimiter(limits.TOKENS_MAX)
@@ -498,6 +504,28 @@ class AccessControl:
         command = without_ignored_acls(command, caller, self._reader)
         CommandAuthorizer(caller, self._reader, self._consensus.clocks.time_ms).authorize(command)
         return command
+
+    async def require_visible_revisions(self, needed: Need, wanted: Sequence[tuple[str, int]]) -> None:
+        """Raise NotFound if a path belonged to an earlier owner at its revision. Call it after the read barrier."""
+        with suppress(NotCached, OverBudget):
+            if_cached(VisiblePast(self._reader, needed).require_revisions_briefly, wanted)
+            return
+
+        def require_all(reader: Reader) -> None:
+            with reader.transaction():
+                past = VisiblePast(reader, needed)
+                for path, revision in wanted:
+                    past.require_revision(path, revision)
+
+        await self._list_thread.call_repeatable(require_all)
+
+    def may_name_hidden_past(self, command: Command) -> bool:
+        return names_the_past(command) and not current_caller().has_role("writer", paths.ROOT)
+
+    async def authorize_past(self, command: Command) -> None:
+        """Like ``authorize``, and raise NotFound if the command names the past of an earlier owner of its path."""
+        await when_cached(self.authorize, command)
+        await self._list_thread.call_repeatable(partial(require_own_past, command, current_caller()))
 
     async def authorize_side_effects(self, command: Command) -> None:
         """Raise Forbidden if the command would lift a quota, shorten a history or revoke further keys, and the current

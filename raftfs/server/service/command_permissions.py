@@ -12,10 +12,11 @@ from raftfs import limits
 from raftfs.common import buckets, paths, permissions
 from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.common.net.tokens import HOLD_PREFIX
-from raftfs.errors import Forbidden
+from raftfs.errors import Forbidden, UploadNotFound
 from raftfs.server.service import required_actions
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.required_actions import Need
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state import Reader, commands
 from raftfs.server.state.access.tokens import find_token, list_descendant_personal_keys, may_revoke_as_owner
 from raftfs.server.state.chunks.uploads import load_upload
@@ -303,6 +304,9 @@ class CommandAuthorizer:
         if found is not None:
             yield needed, found.path, UPLOAD_PATH_LABEL
             self._reject_standby_upload(found.path)
+            with self._reader.transaction():
+                if not VisiblePast(self._reader, needed, self._caller).includes_upload(found):
+                    raise UploadNotFound("there is no such upload", outcome="not_applied")
 
     def _reject_standby_upload(self, path: str) -> None:
         """Raise Forbidden for an upload to a path that this cluster is a standby for, unless the caller could be the

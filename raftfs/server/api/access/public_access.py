@@ -17,7 +17,8 @@ from raftfs.server.api.protocol.parameters import CURSOR, FRESHNESS_QUERY, int_s
 from raftfs.server.service import ReadOptions, required_actions
 from raftfs.server.service.authorization import has_role, readable_subtrees
 from raftfs.server.service.public_sources import PublicSources
-from raftfs.server.state import Reader
+from raftfs.server.service.visible_past import select_subtrees
+from raftfs.server.state import Reader, cursor_revision
 from raftfs.server.state.commands import Page
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.listings import list_entries
@@ -71,7 +72,8 @@ class PublicAccessRoutes(RouteGroup):
         now_ms = self._now_ms()
 
         def read_page(reader: Reader) -> dict[str, Any]:
-            page = _read_entries(reader, path, cursor, glob=request.query.get("glob"), tops=tops)
+            visible = select_subtrees(reader, "list", path, tops, None if cursor is None else cursor_revision(cursor))
+            page = _read_entries(reader, path, cursor, glob=request.query.get("glob"), tops=visible)
             sources = PublicSources(reader, now_ms)
             entries = []
             for stat in page.entries:

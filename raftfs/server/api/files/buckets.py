@@ -25,7 +25,8 @@ from raftfs.server.service import ReadOptions, WriteOptions, public_shares, requ
 from raftfs.server.service.authorization import has_role, readable_subtrees, require_role
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.service.public_sources import PublicSources
-from raftfs.server.state import Reader
+from raftfs.server.service.visible_past import select_subtrees
+from raftfs.server.state import Reader, cursor_revision
 from raftfs.server.state.commands import (
     ConfigureBucket,
     MakeDirectory,
@@ -232,9 +233,10 @@ def _read_next_versions(path: str, previous: KeyHistoryPage, reader: Reader) -> 
 
 
 def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader) -> models.BucketList:
-    page = reader.run_query(
-        list_entries, paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT, "get-settings")
-    )
+    tops = readable_subtrees(paths.ROOT, "get-settings")
+    if cursor is not None:
+        tops = [*select_subtrees(reader, "get-settings", paths.ROOT, tops, cursor_revision(cursor))]
+    page = reader.run_query(list_entries, paths.ROOT, limit=limit, cursor=cursor, tops=tops)
     found = []
     for stat in page.entries:
         if not (stat.is_directory and models.is_bucket_name(stat.path[1:]) and has_role("get-settings", stat.path)):

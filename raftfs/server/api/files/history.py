@@ -48,9 +48,11 @@ from raftfs.server.service.authorization import visible_snapshots
 from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.proposals import request_fingerprint
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.queries.path_history import EntryFilter
 from raftfs.server.state.reads.entries import with_unambiguous_revision
 from raftfs.server.state.reads.history import (
     fill_version_ids,
@@ -116,23 +118,29 @@ class HistoryRoutes(RouteGroup):
         version_id = query.get("version_id")
         if version_id is not None and (recursive or removed or before is not None):
             raise InvalidRequest("query parameter 'version_id' cannot be combined with recursive, removed or before")
+        needed = "list-versions" if version_id is None else required_actions.FIND_VERSION
 
         def read_page(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+            shows = VisiblePast(reader, needed).entry_filter
             if version_id is not None:
-                return *_find_version(reader, path, version_id), None, None
+                return *_find_version(reader, path, version_id, shows), None, None
             if recursive and removed:
-                page = reader.run_query(read_recent_deletions, path, limit=limit, before=before)
+                page = reader.run_query(read_recent_deletions, path, limit=limit, before=before, shows=shows)
             elif not (recursive or removed):
-                page = reader.run_query(list_path_history, path, limit=limit, before=before)
+                page = reader.run_query(list_path_history, path, limit=limit, before=before, shows=shows)
             else:
-                return read_by_key(reader)
+                return read_by_key(reader, shows)
             return page.entries, page.removals, page.next, None
 
-        def read_by_key(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+        def read_by_key(
+            reader: Reader, shows: EntryFilter | None
+        ) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = (
-                reader.run_query(read_deleted_entries, path, limit=limit, after=after)
+                reader.run_query(read_deleted_entries, path, limit=limit, after=after, shows=shows)
                 if removed
-                else reader.run_query(list_key_history, path, limit=limit, prefix=prefix, after=after, before=before)
+                else reader.run_query(
+                    list_key_history, path, limit=limit, prefix=prefix, after=after, before=before, shows=shows
+                )
             )
             return page.entries, page.removals, page.before, page.after
 
@@ -152,7 +160,6 @@ class HistoryRoutes(RouteGroup):
             locks[:] = [self.service.files.object_lock(reader, one.stat) for one in page[0]]
             return page
 
-        needed = "list-versions" if version_id is None else required_actions.FIND_VERSION
         (found, ends, next_before, after_key), info = await self.service.files.query(
             path, parse_read_options(request), read_with_details, needed=needed
         )
@@ -291,9 +298,11 @@ class HistoryRoutes(RouteGroup):
         return json_response(self.service.reader.run_query(read_cluster_settings))
 
 
-def _find_version(reader: Reader, path: str, version_id: str) -> tuple[list[PastVersion], list[Removal]]:
+def _find_version(
+    reader: Reader, path: str, version_id: str, shows: EntryFilter | None
+) -> tuple[list[PastVersion], list[Removal]]:
     try:
-        found = reader.run_query(find_version_by_id, path, version_id)
+        found = reader.run_query(find_version_by_id, path, version_id, shows)
     except MalformedSetting as error:
         raise InvalidRequest(str(error)) from None
     if isinstance(found, Removal):

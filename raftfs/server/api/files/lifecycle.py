@@ -18,6 +18,7 @@ from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import has_role, require_history_access
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import PauseLifecycle, SetLifecycle
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules
@@ -91,7 +92,8 @@ class LifecycleRoutes(RouteGroup):
 
         def scan(reader: Reader) -> models.LifecyclePreview:
             _require_directory(path, reader)
-            page = reader.run_query(scan_proposed_rules, path, rules, body.after, now_ms)
+            shows = VisiblePast(reader, "list").entry_filter
+            page = reader.run_query(scan_proposed_rules, path, rules, body.after, now_ms, shows)
             examples = sorted({*(one.path for one in page.files), *page.histories})[: limits.LIFECYCLE_EXAMPLES_MAX]
             return models.LifecyclePreview(
                 files=len(page.files),

@@ -14,6 +14,7 @@ from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import CURSOR, FRESHNESS_QUERY, LIMIT, PATH_SCHEMA
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state import DefaultRetention, LockedVersion, ObjectLockConfiguration, Reader
 from raftfs.server.state.commands import ConfigureObjectLock, SetLegalHold, SetRetention
 from raftfs.server.state.reads.entries import with_unambiguous_revision
@@ -85,7 +86,8 @@ class ObjectLockRoutes(RouteGroup):
         limit, cursor = request.query.get("limit"), request.query.get("cursor")
 
         def read(reader: Reader) -> Response:
-            found, next_cursor = reader.run_query(read_locked_versions, path, limit=limit, cursor=cursor)
+            shows = VisiblePast(reader, "list,get-retention").entry_filter
+            found, next_cursor = reader.run_query(read_locked_versions, path, limit=limit, cursor=cursor, shows=shows)
             found = [reader.run_query(with_unambiguous_revision, one) for one in found]
             return json_response({"versions": list(map(_locked_version_json, found)), "next": next_cursor})
 

@@ -1,9 +1,10 @@
 """Read routes: file content and attributes, directory listings, incomplete uploads and exports."""
 
 import json
-from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, MutableMapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
+from itertools import islice
 from typing import Any, Final, Literal
 
 from msgspec.structs import replace
@@ -76,7 +77,8 @@ from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.public_metadata import VisibleMetadata
-from raftfs.server.state import Reader
+from raftfs.server.service.visible_past import VisiblePast, select_subtrees
+from raftfs.server.state import Reader, cursor_revision
 from raftfs.server.state.chunks.uploads import list_uploads, load_last_activity_ms
 from raftfs.server.state.commands import Page, Stat, UploadState
 from raftfs.server.state.queries.listing import KeyPage, decode_listing_cursor, encode_listing_cursor
@@ -334,7 +336,10 @@ class ReadRoutes(RouteGroup):
         now_ms = self.service.context.consensus.clocks.time_ms()
 
         def read_page(reader: Reader) -> list[dict[str, Any]]:
-            uploads = reader.run_query(list_uploads, path, beginning, after, limit)
+            visible = filter(
+                VisiblePast(reader, needed).includes_upload, _iter_uploads(reader, path, beginning, after, limit)
+            )
+            uploads = list(islice(visible, limit))
             active_ms = reader.run_query(load_last_activity_ms, [one.id for one in uploads])
             return [_upload_json(one, now_ms, active_ms[one.id]) for one in uploads]
 
@@ -388,13 +393,15 @@ class ReadRoutes(RouteGroup):
     async def get_written_versions(self, request: Request) -> Response:
         path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))
         require_history_access()
-        page, info = await self.service.files.query(
-            path,
-            parse_read_options(request),
-            lambda reader: reader.run_query(
-                export_changed_small_files, path, since, reader.revision() if until is None else until
-            ),
-        )
+
+        def read_page(reader: Reader) -> state.ExportPage:
+            last = reader.revision() if until is None else until
+            page = reader.run_query(export_changed_small_files, path, since, last)
+            past = VisiblePast(reader, "reader")
+            visible = [one for one in page.entries if past.includes_revision(one.stat.path, one.stat.revision)]
+            return replace(page, entries=visible)
+
+        page, info = await self.service.files.query(path, parse_read_options(request), read_page)
         return await respond_with_export(self.service, page, info)
 
 
@@ -491,31 +498,26 @@ def _build_listing_reader(
         if cursor is not None or revision is not None:
             raise errors.InvalidRequest(_TIME_CONFLICT)
         require_history_access()
-        return lambda reader: reader.run_query(
-            list_entries,
-            path,
-            limit=limit,
-            recursive=recursive,
-            glob=glob,
-            revision=reader.run_query(read_revision_at_time, time_ms),
-            tops=tops,
-            placeholders=placeholders,
-        )
-    if query.get("prefix") is not None or query.get("after") is not None:
+    elif query.get("prefix") is not None or query.get("after") is not None:
         raise errors.InvalidRequest("query parameters 'prefix' and 'after' require order=keys")
     if cursor is not None and is_share_visitor():
         return partial(_list_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
-    return lambda reader: reader.run_query(
-        list_entries,
-        path,
-        limit=limit,
-        cursor=cursor,
-        recursive=recursive,
-        glob=glob,
-        revision=revision,
-        tops=tops,
-        placeholders=placeholders,
-    )
+
+    def list_page(reader: Reader) -> Page:
+        at = revision if time_ms is None else reader.run_query(read_revision_at_time, time_ms)
+        return reader.run_query(
+            list_entries,
+            path,
+            limit=limit,
+            cursor=cursor,
+            recursive=recursive,
+            glob=glob,
+            revision=at,
+            tops=select_subtrees(reader, "list", path, tops, at if cursor is None else cursor_revision(cursor)),
+            placeholders=placeholders,
+        )
+
+    return list_page
 
 
 def _build_key_reader(
@@ -537,7 +539,7 @@ def _build_key_reader(
         prefix=prefix,
         after=query.get("after"),
         revision=revision,
-        tops=tops,
+        tops=select_subtrees(reader, "list", path, tops, revision),
     )
 
 
@@ -553,6 +555,15 @@ def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, re
     return reader.run_query(
         list_entries, query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob
     )
+
+
+def _iter_uploads(reader: Reader, path: str, beginning: str, after: str, batch: int) -> Iterator[UploadState]:
+    while True:
+        uploads = reader.run_query(list_uploads, path, beginning, after, batch)
+        yield from uploads
+        if len(uploads) < batch:
+            return
+        after = uploads[-1].name or ""
 
 
 def _upload_json(one: UploadState, now_ms: int, active_ms: int) -> dict[str, Any]:

@@ -359,6 +359,9 @@ class FileComposer:
         self, parts: Sequence[ComposePart], staged: list[int], write: WriteOptions
     ) -> list[SourceRange]:
         """Look up all parts in the same state, and add the ids of their uploads to ``staged``."""
+        past = [(part.path, part.revision) for part in parts if isinstance(part, Slice) and part.revision is not None]
+        if past:
+            await self._proposer.access.require_visible_revisions("get-versions", past)
 
         def resolve_all() -> list[SourceRange]:
             uploads: list[int] = []

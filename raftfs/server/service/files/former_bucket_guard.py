@@ -7,22 +7,27 @@ by their IDs, and make the newest one current when the last of the bucket's own 
 import asyncio
 import sqlite3
 from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from raftfs.common.buckets import MalformedSetting
 from raftfs.common.disk.cached_reads import when_cached
-from raftfs.errors import AlreadyExists, NotFound
-from raftfs.server.service.caller import NODE, context_of
+from raftfs.common.paths import ROOT
+from raftfs.errors import AlreadyExists, Forbidden, NotFound
+from raftfs.server.service.caller import NODE, Caller, context_of, current_caller
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.service.workers import ListThread
+from raftfs.server.state import Reader
 from raftfs.server.state.commands import CopySource, CopyVersion, Forget, ImportDeleteMarker, Transaction
 from raftfs.server.state.queries.former_buckets import BOUNDARY_ID_PREFIX, FormerBucketEntries
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan, is_file_or_delete_marker
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
+from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
@@ -37,7 +42,72 @@ class _Confinement(NamedTuple):
 async def confine_to_present_bucket(
     command: Forget, write: WriteOptions, proposer: Proposer, thread: ListThread
 ) -> Forget:
-    """Return the command to propose in place of an authorized one."""
+    """Return the command to propose in place of an authorized one. Raises Forbidden."""
+    command = await _confine_version_ids(command, write, proposer, thread)
+    caller = current_caller()
+    if caller.has_role("delete-versions", ROOT):
+        return command
+    if proposer.caught_up_term is None:
+        await proposer.read_barrier_as_leader(write)
+    return await thread.call_repeatable(partial(_confine_to_visible_past, command, caller))
+
+
+def _confine_to_visible_past(command: Forget, caller: Caller, reader: Reader) -> Forget:
+    def confine(db: ReadConnection) -> Forget:
+        past = VisiblePast(reader, "delete-versions", caller)
+        found = {}
+        if command.version_ids:
+            try:
+                found = find_versions(db, db.newest_revision(), command.path, command.version_ids, db.rules())
+            except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
+                return command
+        own = {version_id: one for version_id, one in found.items() if past.includes_entry(command.path, one.entry)}
+        revisions = set(command.revisions)
+        if revisions:
+            revisions -= _find_hidden_revisions(db, past, command.path)
+        deleted = revisions.union(*(one.revisions for one in own.values()))
+        _require_hidden_version_stays(db, past, command, deleted)
+        hidden_ids = found.keys() - own.keys()
+        version_ids = [one for one in command.version_ids if one not in hidden_ids]
+        # No entry has the revision 0.
+        kept = [one if one in revisions else 0 for one in command.revisions]
+        return replace(command, version_ids=version_ids, revisions=kept or ([] if version_ids else [0]))
+
+    return reader.run_query(confine)
+
+
+def _find_hidden_revisions(db: ReadConnection, past: VisiblePast, path: str) -> set[int]:
+    """A version that was moved back from an earlier owner is in both histories, and counts as visible."""
+    hidden = set[int]()
+    visible = set[int]()
+    for entry in filter(is_file_or_delete_marker, PathHistory(db, db.newest_revision()).iter_for_read(path)):
+        (visible if past.includes_entry(path, entry) else hidden).add(entry.revision)
+    return hidden - visible
+
+
+def _require_hidden_version_stays(db: ReadConnection, past: VisiblePast, command: Forget, deleted: set[int]) -> None:
+    """The deletion that ended an earlier owner's last version normally covers it, but that can have been pruned."""
+    path = command.path
+    history = PathHistory(db, db.newest_revision())
+    entries = filter(is_file_or_delete_marker, history.iter_for_read(path))
+    newest = next(entries, None)
+    if newest is None or newest.revision not in deleted:
+        return
+    previous = next((one for one in entries if one.revision not in deleted), None)
+    if not isinstance(previous, VersionSpan) or past.includes_entry(path, previous):
+        return
+    if history.may_precede_pruned_deletion(path, previous):
+        return
+    if command.version_ids and previous in ReplacedNulls(db, history, path, load_versioning(db, path)):
+        return
+    raise Forbidden(
+        f"deleting the last version of {path} would restore a file of an earlier directory with this name: use a "
+        "token for the parent directory",
+        outcome="not_applied",
+    )
+
+
+async def _confine_version_ids(command: Forget, write: WriteOptions, proposer: Proposer, thread: ListThread) -> Forget:
     if not command.version_ids or command.as_replicator:
         return command
     if proposer.caught_up_term is None:

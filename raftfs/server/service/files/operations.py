@@ -57,6 +57,7 @@ from raftfs.server.service.public_metadata import VisibleMetadata
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
@@ -66,6 +67,7 @@ from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.reads.entries import open_version, read_object_lock, require_unambiguous, stat_path
 from raftfs.server.state.reads.exports import export_histories, export_selected, export_subtree
 from raftfs.server.state.reads.history import find_version_by_id
+from raftfs.server.state.tables.pieces import ContentPiece
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
@@ -135,7 +137,8 @@ class Files:
             # Without versioning, null is only another name of the current file.
             if version_id != NULL_ID or reader.run_query(load_versioning, path).status is not None:
                 require_role(required_actions.FIND_VERSION, path)
-            return reader.run_query(find_version_by_id, path, version_id)
+            past = VisiblePast(reader, required_actions.FIND_VERSION)
+            return reader.run_query(find_version_by_id, path, version_id, past.entry_filter)
 
         try:
             found, info = await self.query(path, read, find, needed="get", loop_steps_max=LOOP_HISTORY_STEPS_MAX)
@@ -160,6 +163,7 @@ class Files:
             raise self._missing_version_error(stat.path, version_id, None)
         if info.version.until is not None:
             require_role("get-versions", stat.path)
+            await self._proposer.access.require_visible_revisions("get-versions", [(stat.path, revision)])
         # The history has the version's present tags. The ETag must be the one that a resumed download will find.
         stat = msgspec.structs.replace(stat, revision=version.stat.revision)
         return self._open_version(msgspec.structs.replace(version, stat=stat), info, revision, current_caller())
@@ -171,9 +175,13 @@ class Files:
         error = NotFound(f"version {version_id!r} of {path} is a delete marker")
         return with_miss(error, Miss(stamp, marker.version_id, marker.removed_ms))
 
-    def describe_miss(self, path: str) -> Miss:
+    def describe_miss(self, path: str, caller: Caller) -> Miss:
         """See ``describe_missing_file``."""
-        return describe_missing_file(self._reader, self._buckets.state_of(path), path)
+
+        def shows(marker: Removal) -> bool:
+            return VisiblePast(self._reader, "get", caller).includes_entry(path, marker)
+
+        return describe_missing_file(self._reader, self._buckets.state_of(path), path, shows)
 
     def hold_open_entry(self, stat: Stat, revision: int) -> None:
         """Protect the file or directory that the caller has just looked up at ``revision``. Raises Forbidden if it
@@ -192,6 +200,8 @@ class Files:
         with self._reader.transaction():
             info = self._read_gate.build_read_info(self._reader, read, age_ms)
             upload = self._reader.run_query(find_upload, name)
+            if upload is not None and not VisiblePast(self._reader, "get,put").includes_upload(upload):
+                upload = None
         if upload is None or upload.path != path:
             raise UploadNotFound(f"there is no upload {name} to {path}: it was finished or aborted, or has expired")
         stat = Stat(path, False, inode=0, size=upload.offset, revision=FileRevision(0), created_ms=0, modified_ms=0)
@@ -257,6 +267,8 @@ class Files:
         """Look up a path for which the caller was authorized, if ``only_directory`` then only to see a directory."""
         deadline_s = asyncio.get_running_loop().time() + self._read_gate.timeout_s(read)
         age_ms = await self._read_gate.authorize_and_wait(None, read)
+        if read.revision is not None:
+            await self._proposer.access.require_visible_revisions(for_earlier_version, [(path, read.revision)])
         look_up = partial(self._look_up_now, path, read, age_ms, lookup, for_earlier_version, only_directory)
         with suppress(NotCached):
             return if_cached(look_up)  # saves the timer
@@ -287,7 +299,7 @@ class Files:
                     raise NotFound(f"{path} does not exist")
             except (NotFound, NotADirectory, IsADirectory) as error:
                 if read.revision is None and has_role("get", path) and not is_share_visitor():
-                    with_miss(error, self.describe_miss(path))
+                    with_miss(error, self.describe_miss(path, current_caller()))
                 raise
             stat = found if isinstance(found, Stat) else found.stat
             if only_directory and not stat.is_directory:
@@ -331,15 +343,20 @@ class Files:
         deadline_s = asyncio.get_running_loop().time() + self._read_gate.timeout_s(read)
         age_ms = await self._read_gate.authorize_and_wait(path, read, needed)
 
+        def get_if_visible(reader: Reader) -> T:
+            if path is not None and shown.revision is not None:
+                VisiblePast(reader, needed).require_revision(path, shown.revision)
+            return get(reader)
+
         def work(reader: Reader) -> tuple[T, ReadInfo]:
             with reader.transaction():
                 info = self._read_gate.build_read_info(reader, shown, age_ms)
-                return get(reader), info
+                return get_if_visible(reader), info
 
         def work_within_budget(reader: Reader) -> tuple[T, ReadInfo]:
             with reader.transaction():
                 info = self._read_gate.build_read_info(reader, shown, age_ms)
-                return reader.run_query(run_within_budget, loop_steps_max, partial(get, reader)), info
+                return reader.run_query(run_within_budget, loop_steps_max, partial(get_if_visible, reader)), info
 
         result = None
         # Beside a busy thread, the loop competes for the GIL at every row, so a futile attempt takes milliseconds.
@@ -407,9 +424,13 @@ class Files:
         for path in paths:
             require_role(required_actions.READ_PAST_TREE, path)
         lost = set[int]()
-        query = partial(
-            self.query, None, read, lambda reader: reader.run_query(export_selected, paths, read.revision, since, lost)
-        )
+
+        def get(reader: Reader) -> ExportPage:
+            past = VisiblePast(reader, required_actions.READ_PAST_TREE)
+            visible = [path for path in paths if read.revision is None or past.includes_revision(path, read.revision)]
+            return reader.run_query(export_selected, visible, read.revision, since, lost)
+
+        query = partial(self.query, None, read, get)
         page, info = await self._repair.read_with_repair(query, "an exported file", lost)
         return await self._with_all_digests(page, info), info
 
@@ -418,7 +439,14 @@ class Files:
         require_history_access()
         for wanted in ranges:
             require_role("get-versions", wanted.path)
-        pieces, _ = await self.query(None, read, lambda reader: [find_piece(reader, wanted) for wanted in ranges])
+
+        def find_pieces(reader: Reader) -> list[ContentPiece | None]:
+            past = VisiblePast(reader, "get-versions")
+            return [
+                find_piece(reader, one) if past.includes_revision(one.path, one.revision) else None for one in ranges
+            ]
+
+        pieces, _ = await self.query(None, read, find_pieces)
         return await self._workers.run(read_ranges, self._replicas.store, ranges, pieces)
 
     async def _with_all_digests(self, page: ExportPage, info: ReadInfo) -> ExportPage:
@@ -438,12 +466,19 @@ class Files:
     ) -> tuple[VersionExportPage, ReadInfo]:
         """Like ``export``, for ``export_histories``."""
         require_history_access()
-        for path in request.only or [request.path]:
+        tops = request.only or [request.path]
+        for path in tops:
             require_role("reader", path)
         lost = set[int]()
-        query = partial(
-            self.query, None, read, lambda reader: reader.run_query(export_histories, request, read.revision, lost)
-        )
+
+        def get(reader: Reader) -> VersionExportPage:
+            past = VisiblePast(reader, "reader")
+            if read.revision is not None:
+                for path in tops:
+                    past.require_revision(path, read.revision)
+            return reader.run_query(export_histories, request, read.revision, lost, past.entry_filter)
+
+        query = partial(self.query, None, read, get)
         page, info = await self._repair.read_with_repair(query, f"a version in {request.path}", lost)
         retryable = list[ChunkUnavailable]()
         for number, version in enumerate(page.versions):

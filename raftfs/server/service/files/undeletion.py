@@ -36,6 +36,8 @@ async def undo_last_deletion(
     try:
         result = await when_cached(proposer.find_earlier_result, write, request_hash)
         if result is None:
+            if proposer.access.may_name_hidden_past(requested):  # the errors of a plan describe the deletion
+                await proposer.access.authorize_past(requested)
             command = await thread.call_repeatable(lambda reader: reader.run_query(_plan, requested))
             result = await proposer.propose(
                 command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash

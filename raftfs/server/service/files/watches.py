@@ -20,8 +20,9 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.reads import ReadGate
 from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.options import ReadOptions
+from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import Event, Reader, changes_seen_under_prefix
+from raftfs.server.state import Change, Event, Reader, changes_seen_under_prefix
 from raftfs.server.state.reads.history import list_events
 from raftfs.server.state.reads.position import require_on_timeline
 
@@ -88,6 +89,7 @@ class WatchRegistry:
                     self._reader.run_query(require_on_timeline, since, timeline)
                 await self._read_events_coalesced(since)
             watch.revision = self._revision if since is None else since
+            watch.opened_at = self._revision
             yield watch
         finally:
             self.open_watches.remove(watch)
@@ -105,6 +107,9 @@ class WatchRegistry:
         except TimeoutError:
             return []
         return await self._read_events_coalesced(revision)
+
+    async def without_hidden_past(self, events: list[Event], roots: Sequence[str], caller: Caller) -> list[Event]:
+        return await self._thread.call(partial(_without_hidden_past, events, roots, caller))
 
     def require_valid_credentials(self, caller: Caller) -> None:
         self._access.require_valid_credentials(self._reader, caller)
@@ -142,6 +147,23 @@ def _visible_events(since: int, reader: Reader) -> list[Event]:
         return [event for event in reader.run_query(list_events, since) if event.revision <= reader.revision()]
 
 
+def _without_hidden_past(events: list[Event], roots: Sequence[str], caller: Caller, reader: Reader) -> list[Event]:
+    """Omit the changes of the earlier owners of a name. A client that resumes must learn that their files are gone."""
+    remaining = []
+    with reader.transaction():
+        past = VisiblePast(reader, "list", caller)
+        for event in events:
+            changes = []
+            for change in event.changes:
+                if past.includes_event(change.path, event):
+                    changes.append(change)
+                elif change.path in roots:
+                    changes.append(Change("reset", change.path, is_directory=True, size=0, revision=0))
+            if changes:
+                remaining.append(event._replace(changes=changes))
+    return remaining
+
+
 class Watch:
     """One open watch. ``_roots``: the watched paths, none inside another. ``revision``: every change up to this
     revision has been sent or is outside those paths."""
@@ -149,6 +171,7 @@ class Watch:
     def __init__(self, watches: WatchRegistry, roots: Sequence[str], caller: Caller, *, progress: bool) -> None:
         self._watches, self._roots, self.caller, self.revision = watches, roots, caller, 0
         self._progress = progress
+        self.opened_at = 0  # the caller could have read all later changes as they happened
 
     def __repr__(self) -> str:
         return f"<Watch of {', '.join(self._roots)} at revision {self.revision}>"
@@ -171,6 +194,9 @@ class Watch:
                 for event in found
             )
             seen = [event._replace(changes=changes) for event, changes in shown if changes]
+            past = [event for event in seen if event.revision <= self.opened_at]
+            if past and not self.caller.has_role("list", ROOT):
+                seen[: len(past)] = await self._watches.without_hidden_past(past, self._roots, self.caller)
             if seen or (found and self._progress) or loop.time() >= due_s:
                 self._watches.require_valid_credentials(self.caller)
                 yield seen

@@ -18,6 +18,7 @@ from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.name_ownership import load_owned_since_ms, record_arrival, store_owned_since_ms
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.public_flags import PublicFlags
 
@@ -45,6 +46,7 @@ class RenameAndCopyHandler:
         if self._tree.keeps_bucket_configuration(command.target, moved):
             wanted = moved_over_bucket(moved, target.present, self._meta.format)
         moved = self._tree.relink_entry(context, target, moved, wanted, revision)
+        self.record_arrival(target, moved)
         return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, context: CommandContext, command: Copy) -> Result:
@@ -56,8 +58,15 @@ class RenameAndCopyHandler:
         if command.public and original.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.source} is a directory, so its copy cannot be made public")
         copied = self.copy_entry_within_quota(context, command.target, merged, target, public=command.public)
+        self.record_arrival(target, copied)
         code = target.write_result_code if merged is original else Code.OK  # see ``events.describe``
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
+
+    def record_arrival(self, target: ResolvedPath, entry: VersionRow, restored: VersionRow | None = None) -> None:
+        """``target`` is from before the arrival. ``restored``: what the entry was when it last had this path."""
+        if entry.is_directory and self._meta.format >= Since.NAME_OWNERSHIP:
+            parent = self._tree.parent_chain(target.path)[-1]
+            record_arrival(self._db, self._meta, target.path, parent, entry, replaced=target.present, restored=restored)
 
     def copy_entry_within_quota(
         self,
@@ -68,9 +77,10 @@ class RenameAndCopyHandler:
         at: int | None = None,
         *,
         public: bool = False,
+        is_in_place: bool = False,
     ) -> VersionRow:
         """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``.
-        With ``public``, a file becomes public."""
+        With ``public``, a file becomes public. ``is_in_place``: the original had the same path."""
         if not original.is_directory:
             self._tree.check_quota(context, path, target, Usage(1, original.size))
             return self._copy_file(context, path, original, target, public=public)
@@ -79,7 +89,7 @@ class RenameAndCopyHandler:
         self._tree.check_quota(context, path, target, amount)
         if self._tree.keeps_bucket_configuration(path, original) and target.present is not None:
             original = with_configuration_of(target.present, original, self._meta.format)
-        return self._copy_directory(context, path, original, target, at, amount)
+        return self._copy_directory(context, path, original, target, at, amount, is_in_place=is_in_place)
 
     def _resolve_source_and_target(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
         check_path(command.source, self._meta.rules)
@@ -121,6 +131,8 @@ class RenameAndCopyHandler:
         target: ResolvedPath,
         at: int | None,
         amount: Usage,
+        *,
+        is_in_place: bool,
     ) -> VersionRow:
         before = self._meta.revision
         next_file = before + 1
@@ -146,6 +158,8 @@ class RenameAndCopyHandler:
             for name, version in self._list_entries_to_copy(from_inode, at):
                 if version.is_directory:
                     created = self._tree.add_directory(to_inode, name, revision, self._copy_directory_record(version))
+                    if is_in_place and self._meta.format >= Since.NAME_OWNERSHIP:
+                        store_owned_since_ms(self._db, created, load_owned_since_ms(self._db, version))
                     waiting.append((version.inode, created.inode, paths.join(directory, name)))
                     subdirectories.append((created, to_inode))
                 else:

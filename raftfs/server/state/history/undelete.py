@@ -105,11 +105,14 @@ class Undeleter:
         if removed is None:
             self._check_subtree(context, target, found, revision)
             public = self._copier.is_restored_as_public(target, found)
-            restored = self._copier.copy_entry_within_quota(context, target, wanted, resolved, revision, public=public)
+            restored = self._copier.copy_entry_within_quota(
+                context, target, wanted, resolved, revision, public=public, is_in_place=target == command.path
+            )
         else:
             self._tree.check_quota(context, target, resolved, self._tree.quotas.usage_of(found))
             self._check_subtree(context, target, found, None)
             restored = self._relink_removed_entry(context, found, wanted, removed, resolved)
+        self._copier.record_arrival(resolved, restored, found if target == command.path else None)
         if settings is not None:
             apply_settings(self._tree, settings)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))

@@ -13,6 +13,7 @@ from raftfs.server.state.lifecycle.candidates import iter_steps
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import check_rules, load_lifecycle
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
+from raftfs.server.state.queries.path_history import EntryFilter, PathHistory
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables.steady_time import load_steady_ms
@@ -43,7 +44,12 @@ def scan_stored_rules(db: sqlite3.Connection, path: str, after: str, now_ms: int
 
 
 def scan_proposed_rules(
-    db: sqlite3.Connection, path: str, rules: list[LifecycleRule], after: str, now_ms: int
+    db: sqlite3.Connection,
+    path: str,
+    rules: list[LifecycleRule],
+    after: str,
+    now_ms: int,
+    shows: EntryFilter | None = None,
 ) -> DuePage:
     """Scan as the first pass would if ``rules`` were set now. Raises InvalidRequest."""
     meta, present = load_meta(db), load_lifecycle(db, path)
@@ -52,14 +58,19 @@ def scan_proposed_rules(
     except Rejected as rejection:
         raise InvalidRequest(rejection.detail) from None
     dated_after = last_undated_revision(db, meta) if present is None else present.dated_after
-    return _scan(db, Lifecycle(path, 0, rules, dated_after, now_ms), after, now_ms)
+    return _scan(db, Lifecycle(path, 0, rules, dated_after, now_ms), after, now_ms, shows)
 
 
-def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int) -> DuePage:
+def _scan(
+    db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int, shows: EntryFilter | None = None
+) -> DuePage:
     meta, page, examined, scanned = load_meta(db), DuePage(), 0, 0
     meta.clock_ms, meta.steady_ms = now_ms, load_steady_ms(db, now_ms, meta.rules)
     selection = Selection(db, lifecycle, meta)
+    visible = None if shows is None else PathHistory(db, meta.revision, shows)
     for step in iter_steps(db, lifecycle, selection, after):
+        if visible is not None and not visible.has_entries(paths.join(lifecycle.path, step.key)):
+            continue
         if examined >= LIFECYCLE_PAGE_FILES_MAX or scanned >= LIFECYCLE_PAGE_ROWS_MAX:
             page.next = after
             break

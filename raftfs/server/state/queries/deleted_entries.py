@@ -16,6 +16,7 @@ from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.gradual_deletion import find_gradual_deletion, was_only_for_delete_marker
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.path_history import (
+    EntryFilter,
     HistoryPage,
     NameBinding,
     PastVersion,
@@ -50,23 +51,37 @@ class _RestorePoints:
 
 
 def list_deleted_entries(
-    db: sqlite3.Connection, directory: int, path: str, after: str, limit: int, current: int
+    db: sqlite3.Connection,
+    directory: int,
+    path: str,
+    after: str,
+    limit: int,
+    current: int,
+    shows: EntryFilter | None = None,
 ) -> KeyHistoryPage:
     """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
-    history, found = PathHistory(db, current), list[PastVersion]()
+    history, found = PathHistory(db, current, shows), list[PastVersion]()
     points = _RestorePoints(db)
     names = _iter_former_names(db, directory, path, after)
     if history.has_retained_versions:
         merged = heapq.merge(names, _iter_retained_names(db, directory, path, after))
         names = (max(same) for _, same in groupby(merged, key=itemgetter(0)))
+    start = after
     for scanned, (name, is_removed) in enumerate(names):
-        if len(found) == limit or scanned + points.scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
+        if after != start and (len(found) == limit or scanned + points.scanned >= limits.PAGE_SCAN_ENTRIES_MAX):
             return KeyHistoryPage(found, [], after)
-        after = name
+        count = len(found)
         if is_removed:
             found += points.adjust(_last_version_if_deleted(db, history, paths.join(path, name)))
+        if shows is None or len(found) > count or _was_name_in(db, directory, name):
+            after = name
     return KeyHistoryPage(found, [])
+
+
+def _was_name_in(db: sqlite3.Connection, directory: int, name: str) -> bool:
+    query = "SELECT 1 FROM dirent_past WHERE parent = ? AND name = ?"
+    return db.execute(query, (directory, name)).fetchone() is not None
 
 
 def _last_version_if_deleted(db: sqlite3.Connection, history: PathHistory, path: str) -> list[PastVersion]:
@@ -115,14 +130,14 @@ def _iter_former_names(db: sqlite3.Connection, directory: int, path: str, after:
 
 
 def list_recent_deletions(
-    db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int
+    db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int, shows: EntryFilter | None = None
 ) -> HistoryPage:
     """Return a page of the entries deleted in the subtree ``path`` before the revision ``before``, newest first.
 
     That includes those whose path is in use again, replaced directories, and ``path`` itself if it was deleted or
     replaced with an ancestor. ``current``: the current revision.
     """
-    history, found = PathHistory(db, current), list[PastVersion]()
+    history, found = PathHistory(db, current, shows), list[PastVersion]()
     points = _RestorePoints(db)
     query = (
         "SELECT revision, path, EXISTS (SELECT 1 FROM dirent_past WHERE rev_to = revision AND gone) FROM removal"

@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.queries.listing import KeyWalk
 from raftfs.server.state.queries.path_history import (
+    EntryFilter,
     NameBinding,
     PastVersion,
     PathHistory,
@@ -157,11 +158,18 @@ def has_single_entry(db: sqlite3.Connection, stub: VersionRow) -> bool:
 
 
 def read_key_history(
-    db: sqlite3.Connection, path: str, prefix: str, after: str, before: int | None, limit: int, current: int
+    db: sqlite3.Connection,
+    path: str,
+    prefix: str,
+    after: str,
+    before: int | None,
+    limit: int,
+    current: int,
+    shows: EntryFilter | None = None,
 ) -> KeyHistoryPage:
     """Return up to ``limit`` versions of the files whose keys start with ``prefix``. If ``before`` is given, start with
     the versions of the key ``after`` that are older than that revision; then continue with the keys after ``after``."""
-    history = PathHistory(db, current)
+    history = PathHistory(db, current, shows)
     entries, removals = list[PastVersion](), list[Removal]()
 
     def add_versions(key: str, older: int | None = None) -> KeyHistoryPage | None:
@@ -175,9 +183,11 @@ def read_key_history(
 
     if before is not None and (full := add_versions(after, before)) is not None:
         return full
+    start = after
     for scanned, (key, version) in enumerate(iter_all_keys(history, db, path, prefix, after)):
-        if scanned >= limits.PAGE_HISTORIES_MAX:
+        if scanned >= limits.PAGE_HISTORIES_MAX and after != start:
             return KeyHistoryPage(entries, removals, after)
+        count = len(entries) + len(removals)
         if not version.is_directory:
             if (full := add_versions(key)) is not None:
                 return full
@@ -185,7 +195,8 @@ def read_key_history(
             entries.append(directory)
             if len(entries) == limit:
                 return KeyHistoryPage(entries, removals, key)
-        after = key
+        if shows is None or len(entries) + len(removals) > count:
+            after = key
     return KeyHistoryPage(entries, removals)
 
 

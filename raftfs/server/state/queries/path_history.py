@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain, takewhile
-from typing import NamedTuple, TypeGuard
+from typing import NamedTuple, TypeAlias, TypeGuard
 
 import msgspec
 
@@ -124,6 +124,10 @@ class VersionSpan(NamedTuple):
         return PastVersion(stat, self.since, self.until, self.ended_ms, self.removed, self.at, self.is_kept)
 
 
+EntryFilter: TypeAlias = Callable[[str, VersionSpan | Removal], bool]
+"""Says whether a reader may see an entry of a path's history. The path of a hidden one must not become a cursor."""
+
+
 def name_bindings(
     db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX, *, all_pruned: bool = False
 ) -> Iterator[NameBinding | None]:
@@ -226,10 +230,11 @@ def _clip_binding_to_parent(binding: NameBinding, outer: NameBinding) -> NameBin
 
 class PathHistory:
     """Queries the history of paths as of the revision ``current``, omitting versions that are no longer readable. The
-    ``Forget`` command uses it, so it must be deterministic."""
+    ``Forget`` command uses it, so it must be deterministic. ``shows`` filters ``iter_for_read`` and ``read_page``."""
 
-    def __init__(self, db: sqlite3.Connection, current: int) -> None:
+    def __init__(self, db: sqlite3.Connection, current: int, shows: EntryFilter | None = None) -> None:
         self._db, self._current = db, current
+        self._shows = shows
         (self.oldest_revision,) = db.execute("SELECT oldest FROM pruning").fetchone()  # older ones need a snapshot
         self._has_forgotten = has_forgotten_rows(db)
         self._has_marker_ids = supports_version_ids(db)
@@ -288,7 +293,25 @@ class PathHistory:
         only = None
         if only_files and self._has_name_ends and find_unlinked_kinds(self._db, path) - {Unlinked.FILE}:
             only = Unlinked.FILE
-        return self._merge_retained(path, before, self._iter_unpruned(path, before, start, only=only))
+        entries = self._merge_retained(path, before, self._iter_unpruned(path, before, start, only=only))
+        if (shows := self._shows) is None:
+            return entries
+        return (one for one in entries if isinstance(one, int) or shows(path, one))
+
+    def has_entries(self, path: str) -> bool:
+        """``path`` may end with a slash, as the key of a directory does. Not for commands."""
+        return not all(isinstance(one, int) for one in self.iter_for_read(path.rstrip("/") or paths.ROOT))
+
+    def find_span(self, path: str, revision: int) -> VersionSpan | None:
+        """Return a time at which the path had the file version with this revision. Not for commands."""
+        written_here = takewhile(
+            lambda one: not isinstance(one, VersionSpan) or one.revision == revision,
+            self.iter_for_read(path, revision + 1, only_files=True),
+        )
+        for one in chain(written_here, self.iter_for_read(path, only_files=True)):
+            if isinstance(one, VersionSpan) and one.revision == revision:
+                return one
+        return None
 
     def iter_between(self, path: str, first: int, last: int) -> Iterator[VersionSpan | Removal | int]:
         """Like ``iter_resumable`` without kept versions, for the bindings that touch the revisions [first, last]."""

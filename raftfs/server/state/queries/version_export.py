@@ -18,7 +18,7 @@ from raftfs.server.state.queries.export import ExportedEntry, PageBudget, Subtre
 from raftfs.server.state.queries.former_buckets import FormerBucketEntries
 from raftfs.server.state.queries.key_history import has_single_entry, iter_all_keys, iter_retained_keys
 from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.path_history import EntryFilter, PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.queries.pending_keeping import PendingEntries, has_jobs_around
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import with_delete_marker_id, with_version_id
@@ -109,6 +109,7 @@ class VersionExport:
         newest: int,
         lost: Container[int],
         standby_paths: Sequence[str],
+        shows: EntryFilter | None,
     ) -> None:
         self._db = db
         self._request = request
@@ -116,7 +117,8 @@ class VersionExport:
         self._shown = shown
         self._lost = lost
         self._standby_paths = standby_paths
-        self._history = PathHistory(db, newest)
+        self._history = PathHistory(db, newest, shows)
+        self._is_filtered = shows is not None
         self._versioning = dict[str | None, Versioning]()
         self._former = dict[str | None, FormerBucketEntries]()
         self._budget = PageBudget()
@@ -144,6 +146,8 @@ class VersionExport:
         for scanned, (path, is_file) in enumerate(self._iter_paths(start.path)):
             if self._request.until is not None and path > self._request.until:
                 break
+            if self._is_filtered and not self._history.has_entries(path):
+                continue
             if scanned > limits.PAGE_HISTORIES_MAX:
                 return _Cursor(path)
             if is_file and (cursor := self._add_history(start if path == start.path else _Cursor(path))) is not None:

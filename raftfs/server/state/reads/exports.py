@@ -12,6 +12,7 @@ from raftfs.server.state.queries.listing import (
     TreeView,
     cursor_revision,
 )
+from raftfs.server.state.queries.path_history import EntryFilter
 from raftfs.server.state.queries.version_export import VersionExport, VersionExportPage, VersionExportRequest
 from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.reads.entries import (
@@ -71,7 +72,11 @@ def export_selected(
 
 
 def export_histories(
-    db: ReadConnection, request: VersionExportRequest, revision: StoreRevision | None = None, lost: Container[int] = ()
+    db: ReadConnection,
+    request: VersionExportRequest,
+    revision: StoreRevision | None = None,
+    lost: Container[int] = (),
+    shows: EntryFilter | None = None,
 ) -> VersionExportPage:
     """Return a page of histories; see ``VersionExport``."""
     check_page_limit(request.limit)
@@ -79,7 +84,7 @@ def export_histories(
     newest = db.newest_revision()
     stored = read_standby_marker(db) if is_standby_read_only(db) else None
     standby_paths = [] if stored is None else stored.marker.paths
-    return VersionExport(db, request, at, newest if at is None else at, newest, lost, standby_paths).read()
+    return VersionExport(db, request, at, newest if at is None else at, newest, lost, standby_paths, shows).read()
 
 
 def export_changed_small_files(db: ReadConnection, path: str, since: int, until: int) -> ExportPage:

@@ -8,7 +8,7 @@ from raftfs.server.state.queries.events import Event, read_events
 from raftfs.server.state.queries.former_buckets import FormerBucketEntries
 from raftfs.server.state.queries.key_history import KeyHistoryPage, read_key_history
 from raftfs.server.state.queries.locked_listing import list_locked_versions
-from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, Removal
+from raftfs.server.state.queries.path_history import EntryFilter, HistoryPage, PastVersion, PathHistory, Removal
 from raftfs.server.state.queries.version_lookup import (
     HistoryTooLong,
     add_version_ids,
@@ -29,19 +29,30 @@ from raftfs.server.state.version_tables.locked_versions import LockedVersion
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
 
-def list_path_history(db: ReadConnection, path: str, *, limit: int, before: int | None = None) -> HistoryPage:
+def list_path_history(
+    db: ReadConnection, path: str, *, limit: int, before: int | None = None, shows: EntryFilter | None = None
+) -> HistoryPage:
     """Return up to ``limit`` versions of a path that are older than the revision ``before``, newest first."""
-    return PathHistory(db, db.newest_revision()).read_page(path, limit, before)
+    return PathHistory(db, db.newest_revision(), shows).read_page(path, limit, before)
 
 
 def list_key_history(
-    db: ReadConnection, path: str, *, limit: int, prefix: str = "", after: str = "", before: int | None = None
+    db: ReadConnection,
+    path: str,
+    *,
+    limit: int,
+    prefix: str = "",
+    after: str = "",
+    before: int | None = None,
+    shows: EntryFilter | None = None,
 ) -> KeyHistoryPage:
     """Return the versions of all files below a directory; see ``read_key_history``."""
-    return read_key_history(db, path, prefix, after, before, limit, db.newest_revision())
+    return read_key_history(db, path, prefix, after, before, limit, db.newest_revision(), shows)
 
 
-def find_version_by_id(db: ReadConnection, path: str, version_id: str) -> PastVersion | Removal | None:
+def find_version_by_id(
+    db: ReadConnection, path: str, version_id: str, shows: EntryFilter | None = None
+) -> PastVersion | Removal | None:
     """Return the version or delete marker of a path that has this ID, if any. It has the ID that S3 shows. Raises
     MalformedSetting, and InvalidRequest if the history is too long to search."""
     rules = db.rules()
@@ -49,7 +60,7 @@ def find_version_by_id(db: ReadConnection, path: str, version_id: str) -> PastVe
         found = find_versions(db, db.newest_revision(), path, [version_id], rules).get(version_id)
     except HistoryTooLong as error:
         raise InvalidRequest(str(error)) from None
-    if found is None:
+    if found is None or (shows is not None and not shows(path, found.entry)):
         return None
     versioning = load_versioning(db, path)
     if found.entry in FormerBucketEntries(db, path, versioning):
@@ -65,23 +76,28 @@ def fill_version_ids(db: ReadConnection, versions: list[PastVersion], removals: 
     add_version_ids(db, db.newest_revision(), versions, removals)
 
 
-def read_deleted_entries(db: ReadConnection, path: str, *, limit: int, after: str = "") -> KeyHistoryPage:
+def read_deleted_entries(
+    db: ReadConnection, path: str, *, limit: int, after: str = "", shows: EntryFilter | None = None
+) -> KeyHistoryPage:
     """List a directory's deleted entries by name; see ``list_deleted_entries``. Raises NotFound, NotADirectory."""
-    return list_deleted_entries(db, require_directory(db, path, None).inode, path, after, limit, db.newest_revision())
+    directory = require_directory(db, path, None)
+    return list_deleted_entries(db, directory.inode, path, after, limit, db.newest_revision(), shows)
 
 
-def read_recent_deletions(db: ReadConnection, path: str, *, limit: int, before: int | None = None) -> HistoryPage:
+def read_recent_deletions(
+    db: ReadConnection, path: str, *, limit: int, before: int | None = None, shows: EntryFilter | None = None
+) -> HistoryPage:
     """List the deletions in a subtree, newest first. Raises NotFound, NotADirectory."""
     require_directory(db, path, None)
-    return list_recent_deletions(db, path, before, limit, db.newest_revision())
+    return list_recent_deletions(db, path, before, limit, db.newest_revision(), shows)
 
 
 def read_locked_versions(
-    db: ReadConnection, path: str, *, limit: int, cursor: str | None = None
+    db: ReadConnection, path: str, *, limit: int, cursor: str | None = None, shows: EntryFilter | None = None
 ) -> tuple[list[LockedVersion], str | None]:
     """Return a page of the locked versions at or below ``path``; see ``list_locked_versions``."""
     check_page_limit(limit)
-    return list_locked_versions(db, path, cursor, limit, db.newest_revision())
+    return list_locked_versions(db, path, cursor, limit, db.newest_revision(), shows)
 
 
 def read_kept_usage(db: ReadConnection, path: str) -> tuple[int, int]:

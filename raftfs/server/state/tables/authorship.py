@@ -54,9 +54,16 @@ def load_authors(db: sqlite3.Connection, revisions: Iterable[int | None]) -> dic
 
 
 def is_delayed(db: sqlite3.Connection, revision: int) -> bool:
-    """Return True if a revision that has an author belongs to a delayed run."""
+    """Return True if a revision belongs to a delayed run. That is certain only if it has an author."""
     query = "SELECT delayed FROM authorship WHERE revision <= ? ORDER BY revision DESC LIMIT 1"
-    return bool(db.execute(query, (revision,)).fetchone()[0])
+    row = db.execute(query, (revision,)).fetchone()
+    return row is not None and bool(row[0])
+
+
+def is_followed_by_delayed_run(db: sqlite3.Connection, revision: int) -> bool:
+    query = "SELECT delayed FROM authorship WHERE revision > ? ORDER BY revision LIMIT 1"
+    row = db.execute(query, (revision,)).fetchone()
+    return row is not None and bool(row[0])
 
 
 def iter_runs(db: sqlite3.Connection, after: int) -> Generator[tuple[int, int, Author]]:

@@ -127,7 +127,10 @@ def _correct_rows(db: sqlite3.Connection, meta: StateMeta, rewind: ClockRewind, 
     is_after, start = _compare_key(rewind.table, ">", "after", rewind.after)
     is_before, stop = _compare_key(rewind.table, "<=", "last", last)
     times = {"to": rewind.time_ms, "now": meta.clock_ms, "steady": meta.steady_ms, "revision": rewind.revision}
-    for assignments, condition in _TABLES[rewind.table].corrections:
+    corrections = _TABLES[rewind.table].corrections
+    if rewind.table == "below" and meta.format >= Since.NAME_OWNERSHIP:
+        corrections = [*corrections, _clamp("owned_since_ms")]
+    for assignments, condition in corrections:
         # As a function's argument, the condition cannot make SQLite prefer another index to the key.
         query = f"UPDATE {rewind.table} SET {assignments} WHERE {is_after} AND {is_before} AND coalesce({condition}, 0)"
         db.execute(query, {**times, **start, **stop})

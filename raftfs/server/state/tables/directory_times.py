@@ -43,7 +43,7 @@ def with_names_changed_until(db: sqlite3.Connection, stat: Stat, revision: int) 
 def store_names_changed(db: sqlite3.Connection, changes: Iterable[tuple[int, int, int]]) -> None:
     """Store the inode of each directory with the revision and the time of its last change of names."""
     db.executemany(
-        "INSERT INTO below VALUES (?, 0, 0, ?, ?)"
+        "INSERT INTO below (inode, files, bytes, names_revision, names_ms) VALUES (?, 0, 0, ?, ?)"
         " ON CONFLICT (inode) DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
         changes,
     )

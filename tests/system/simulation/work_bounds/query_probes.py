@@ -5,11 +5,18 @@ from collections.abc import Callable
 from typing import Any
 
 from raftfs.common.revisions import StoreRevision
+from raftfs.server.service.visible_past import load_name_owner
 from raftfs.server.state import Reader
 from raftfs.server.state.access.access_policies import find_access_policy
 from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.access.tokens import find_token, is_token_valid, load_expiry_ms
-from raftfs.server.state.chunks.uploads import find_upload, load_last_upload_chunks, load_upload, load_upload_chunks
+from raftfs.server.state.chunks.uploads import (
+    find_upload,
+    load_last_activity_ms,
+    load_last_upload_chunks,
+    load_upload,
+    load_upload_chunks,
+)
 from raftfs.server.state.commands import Person, ReadHold
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.files.backup_reports import load_backup_reports
@@ -118,6 +125,8 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (find_unpatched_chunks, version.content, 0, version.stat.size, 10),
         (find_patched, version.content),
         (load_upload, upload.id),
+        (load_last_activity_ms, [upload.id]),
+        (load_name_owner, "/bucket", None),
         (find_upload, "large"),
         (load_upload_chunks, upload.id, middle, middle + 1),
         (load_last_upload_chunks, upload.id, 0, upload.offset, 30),
