@@ -1,5 +1,5 @@
-"""The exposure checker: nothing becomes public unless somebody publishes it (docs/design/fault-injection.md).
+"""The exposure checker: access begins and ends only as requested (docs/design/fault-injection.md).
 
-Start with ``model.py``, which has the rules. ``actions/`` changes a cluster and the model alike, ``anonymous.py`` and
-``displays.py`` compare the two, and ``search.py`` chooses the steps.
+Start with ``model.py`` and ``past.py``, which have the rules. ``actions/`` changes a cluster and the model alike,
+``anonymous.py``, ``readers.py`` and ``displays.py`` compare the two, and ``search.py`` chooses the steps.
 """

@@ -22,13 +22,14 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--episodes", type=int, default=1)
     parser.add_argument("--only", nargs="+", type=_action, default=(), metavar="ACTION[:VARIANT]")
     parser.add_argument("--compare", nargs="+", choices=COMPARISONS, default=tuple(COMPARISONS))
+    parser.add_argument("--prefer-untried", action="store_true", help="try each variant before repeating any")
     parser.add_argument("--until", metavar="'VARIANT: KIND'", help="stop at this difference, instead of running on")
     return parser.parse_args()
 
 
 def main() -> int:
     arguments = _parse_arguments()
-    scope = Scope(arguments.only, arguments.compare)
+    scope = Scope(arguments.only, arguments.compare, arguments.prefer_untried)
     counts = Counter[str]()
     found = Counter[str]()
     with deploy() as deployment:

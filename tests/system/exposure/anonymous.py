@@ -1,6 +1,8 @@
 """Compares what a client without credentials really gets with the model."""
 
+import io
 from collections.abc import Iterator, Mapping
+from zipfile import ZipFile
 
 from tests.system.exposure.deployment import CONFIDENTIAL, Site
 from tests.system.exposure.differences import Difference, Kind
@@ -13,6 +15,19 @@ _BUCKET_SUBRESOURCES = ("tagging", "cors", "policy", "acl", "publicAccessBlock",
 
 def compare_access(episode: Episode) -> None:
     compare_site(episode.site, episode.links, at_most=episode.model, at_least=episode.model)
+
+
+def compare_archives(episode: Episode) -> None:
+    """A directory's ZIP archive has only public files."""
+    model = episode.model
+    for directory in sorted(filter(model.is_public, model.directories)):
+        archive = episode.site.get(f"/v1/archive{directory}")
+        if archive is None:
+            continue
+        private = [path for path in model.files if is_within(path, directory) and not model.is_public(path)]
+        names = [name for name in ZipFile(io.BytesIO(archive)).namelist() if not name.endswith("/")]
+        if len(names) > sum(is_within(path, directory) for path in model.files) - len(private):
+            raise Difference(Kind.EXPOSED, f"the archive of {directory} has {names}, but {private} are private")
 
 
 def compare_site(site: Site, links: Mapping[str, str], *, at_most: Model, at_least: Model) -> None:

@@ -1,11 +1,12 @@
 """The processes under test: a cluster with access control and an S3 gateway, and a spare one for copies of it."""
 
+import re
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import urllib3
 
@@ -20,6 +21,13 @@ CONFIDENTIAL = "confidential"
 """A word in every tag and CORS rule."""
 _TIMEOUT_S = 120
 _USAGE_ERROR = 2
+_DENIED_OR_MISSING = (401, 403, 404, 409, 410)
+"""Without 400, because a malformed request would show nothing about access."""
+
+
+def mentions(text: str, path: str) -> bool:
+    """Return True if the text has exactly this path, and not only a longer one."""
+    return re.search(rf"(?<![\w/]){path}(?![\w/])", text) is not None
 
 
 class Outcome(NamedTuple):
@@ -29,10 +37,17 @@ class Outcome(NamedTuple):
     output: str
     error: str
 
+    @property
+    def text(self) -> str:
+        return f"{self.output} {self.error}"
+
+    def names(self, path: str) -> bool:
+        return mentions(self.text, path)
+
     def expect(self, success: bool = True) -> bool:
         """Raise Difference unless the outcome is the predicted one. Return True if the request succeeded."""
         if self.succeeded != success:
-            raise Difference(Kind.ACCEPTED if self.succeeded else Kind.REJECTED, f"{self.output} {self.error}")
+            raise Difference(Kind.ACCEPTED if self.succeeded else Kind.REJECTED, self.text)
         return self.succeeded
 
 
@@ -45,6 +60,7 @@ class Site:
         self.fs = stack.enter_context(self.cluster.client(deadline_s=_TIMEOUT_S))
         self.anonymous = stack.enter_context(urllib3.PoolManager(retries=False, timeout=_TIMEOUT_S))
         self.url = self.cluster.url
+        self.root_token = self.cluster.token.read_text().strip()
         self.s3_url = self.cluster.url_of("s3")
         variables = self.cluster.s3_environment
         self.key = Key(self.s3_url, variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
@@ -63,6 +79,30 @@ class Site:
         code, output, error = self._run([str(word) for word in words], self.cluster.environment | variables)
         assert code != _USAGE_ERROR, error  # even a step that may fail must be a valid command
         return Outcome(code == 0, output, error)
+
+    def get(self, target: str, token: str | None = None) -> bytes | None:
+        """Return the body of a response of the HTTP API, or None if the request is denied or finds nothing."""
+        response = self._request("GET", target, token)
+        return response.data if response.status == 200 else None
+
+    def read_at(self, path: str, revision: int, token: str | None = None) -> bytes | None:
+        """Like ``get``, for a file at a revision of the store."""
+        target = f"/v1/files{path}?revision={revision}"
+        response = self._request("GET", target, token)
+        if response.status == 409:  # only then, because earlier releases reject the parameter
+            return self.get(f"{target}&unambiguous=false", token)
+        return response.data if response.status == 200 else None
+
+    def post(self, target: str, token: str, body: dict[str, Any]) -> bool:
+        """Return True if a request to the HTTP API succeeds."""
+        return self._request("POST", target, token, body).status < 300
+
+    def _request(self, method: str, target: str, token: str | None, body: Any = None) -> urllib3.BaseHTTPResponse:
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        response = self.anonymous.request(method, self.url + target, headers=headers, json=body)
+        if response.status >= 300 and response.status not in _DENIED_OR_MISSING:
+            raise Difference(Kind.SERVER_ERROR, f"{method} {target}: {response.data!r}")
+        return response
 
     def s3(self, method: str, target: str, body: str = "", headers: dict[str, str] | None = None) -> Outcome:
         response = self.key.send(Request(method, target, body, headers or {}))

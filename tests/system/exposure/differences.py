@@ -6,7 +6,10 @@ from enum import StrEnum
 class Kind(StrEnum):
     EXPOSED = "exposed"
     EXPOSED_BY_LINK = "exposed by a link"
+    EXPOSED_BY_TOKEN = "exposed by a token"
+    PAST_EXPOSED = "past exposed"
     WITHHELD = "withheld"
+    PAST_WITHHELD = "past withheld"
     SETTINGS_REVEALED = "settings revealed"
     REJECTED = "rejected"
     ACCEPTED = "accepted"
@@ -18,6 +21,8 @@ class Kind(StrEnum):
     WRONG_BUCKET_SHOW = "wrong bucket show"
     WRONG_SHARE_DELETE = "wrong share delete"
     SILENT_ACTIVATION = "silent activation"
+    SILENT_REMAINDER = "silent remainder"
+    """A request to end access has left some, and does not say so."""
 
 
 class Difference(Exception):

@@ -1,29 +1,39 @@
-"""Compares what raftfs says about public access with the model: in its commands, and in S3's ACLs and policies."""
+"""Compares what raftfs says about public access with the model: in its commands, and in S3's ACLs and policies.
+
+A command takes as long as ten requests, so the paths take turns.
+"""
 
 import json
 import re
 
 from tests.system.exposure import documents
+from tests.system.exposure.deployment import Outcome, mentions
 from tests.system.exposure.differences import Difference, Kind
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import ROOT, Model, is_within
-
-_STATS_PER_STEP = 2
-"""A command takes as long as ten requests, so the paths take turns."""
+from tests.system.exposure.model import ROOT, Model, bucket_of, is_within
 
 
 def names_a_cause(text: str, model: Model, path: str) -> bool:
     """Return True if the text names one of the shares, the policy or the ACL that make a path public."""
-    if model.has_effective_acl(path) and "ACL" in text:
+    if model.has_effective_acl(path if path in model.files else bucket_of(path)) and "ACL" in text:
         return True
     if model.effective_statements(path) and "policy" in text:
         return True
-    for share in model.effective_shares(path):
-        if share.is_bucket_acl and "ACL" in text:
-            return True
-        if "share" in text and re.search(rf"(?<![\w/]){share.path}(?![\w/])", text):
-            return True
-    return False
+    return "share" in text and any(mentions(text, share.path) for share in model.effective_shares(path))
+
+
+def require_private(model: Model, top: str, outcome: Outcome) -> None:
+    """A request to make a file or a whole directory private must fail if it leaves anything public, and name why."""
+    paths = [path for path in model.paths if is_within(path, top)]
+    left = list(filter(model.is_public, paths))
+    if left and outcome.succeeded:
+        raise Difference(Kind.SILENT_REMAINDER, f"the request succeeded, but {left} stay public")
+    names_policy = top in model.directories and "policy" in outcome.text and model.effective_policy(top)
+    if left and not names_policy and not any(names_a_cause(outcome.text, model, path) for path in paths):
+        raise Difference(Kind.SILENT_REMAINDER, f"it does not name what keeps {left} public: {outcome.text}")
+    # A share or a policy also keeps a directory public while it has no files.
+    if not left and (top in model.files or not has_public_access(model, bucket_of(top))):
+        outcome.expect()
 
 
 def _public_row(episode: Episode, *words: str) -> str:
@@ -36,12 +46,14 @@ def _public_row(episode: Episode, *words: str) -> str:
 
 def compare_stat(episode: Episode) -> None:
     model = episode.model
-    paths = model.paths
-    first = len(episode.revisions) * _STATS_PER_STEP
-    for path in sorted({paths[(first + turn) % len(paths)] for turn in range(_STATS_PER_STEP) if paths}):
+    for path in episode.take_turns(model.paths):
         row = _public_row(episode, "stat", path)
         if model.is_public(path):
             is_right = row.startswith("yes") and names_a_cause(row, model, path)
+        elif path in model.files:
+            is_right = not row or row.startswith("no")
+        elif model.denials(path):
+            continue  # anyone may be able to read some of its files
         elif model.effective_shares(path) or model.effective_statements(path):
             is_right = names_a_cause(row, model, path)  # a directory whose files anyone can read, but not list
         else:
@@ -60,9 +72,9 @@ def compare_find(episode: Episode) -> None:
 
 
 def has_public_access(model: Model, bucket: str) -> bool:
-    """A share counts even while its path is missing, because it publishes what is written there."""
+    """Return True if a share, a policy or an ACL is in effect, even if it covers no file yet or is denied."""
     shares = [one for one in model.shares.values() if one.path == ROOT or is_within(one.path, bucket)]
-    if any(not model.is_suspended(one, bucket) and model.covers(one, one.path) for one in shares):
+    if any(not model.is_suspended(one, bucket) for one in shares):
         return True
     if model.effective_policy(bucket):
         return True
@@ -70,9 +82,13 @@ def has_public_access(model: Model, bucket: str) -> bool:
 
 
 def compare_bucket_show(episode: Episode) -> None:
-    for bucket in episode.model.buckets:
+    model = episode.model
+    for bucket in episode.take_turns(model.buckets):
+        is_public = has_public_access(model, bucket)
+        if is_public and model.denials(bucket) and not any(is_within(path, bucket) for path in model.public_paths()):
+            continue  # that depends on whether the denials cover every key that could be written
         row = _public_row(episode, "bucket", "show", bucket[1:])
-        if not row.startswith("yes" if has_public_access(episode.model, bucket) else "no"):
+        if not row.startswith("yes" if is_public else "no"):
             raise Difference(Kind.WRONG_BUCKET_SHOW, f"{bucket} has the row {row!r}")
 
 
@@ -82,7 +98,7 @@ def compare_acls(episode: Episode) -> None:
         acl = episode.site.s3("GET", f"{path}?acl")
         acl.expect()
         is_shown = documents.grants_everyone(acl.output)
-        if is_shown != model.has_effective_acl(path):
+        if is_shown != model.shows_public_acl(path):
             raise Difference(Kind.WRONG_ACL, f"that of {path} is {'public-read' if is_shown else 'private'}")
 
 

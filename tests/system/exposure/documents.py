@@ -16,9 +16,9 @@ def grants_everyone(acl: str) -> bool:
 
 
 def to_json(bucket: str, statement: Statement) -> list[JsonStatement]:
-    allow = {"Effect": "Allow", "Principal": {"AWS": ["*"]}}
-    reading = allow | {"Action": ["s3:GetObject"], "Resource": [f"{_ARN}{bucket[1:]}/{statement.prefix}*"]}
-    listing = allow | {"Action": ["s3:ListBucket"], "Resource": [f"{_ARN}{bucket[1:]}"]}
+    common = {"Effect": "Deny" if statement.denies else "Allow", "Principal": {"AWS": ["*"]}}
+    reading = common | {"Action": ["s3:GetObject"], "Resource": [f"{_ARN}{bucket[1:]}/{statement.prefix}*"]}
+    listing = common | {"Action": ["s3:ListBucket"], "Resource": [f"{_ARN}{bucket[1:]}"]}
     if statement.prefix:
         listing["Condition"] = {"StringLike": {"s3:prefix": [f"{statement.prefix}*"]}}
     return [reading, listing] if statement.lists else [reading]
@@ -28,12 +28,19 @@ def policy_document(statements: Iterable[JsonStatement]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": list(statements)})
 
 
+def user_policy(bucket: str) -> str:
+    resources = [f"{_ARN}{bucket[1:]}", f"{_ARN}{bucket[1:]}/*"]
+    return policy_document([{"Effect": "Allow", "Action": ["s3:*"], "Resource": resources}])
+
+
 def statements_in(document: str) -> list[JsonStatement]:
     return json.loads(document)["Statement"]
 
 
 def is_for_prefix(statement: JsonStatement, bucket: str, prefix: str) -> bool:
     """Return True if a statement allows reading or listing exactly this prefix."""
+    if statement["Effect"] != "Allow":
+        return False
     if "s3:GetObject" in statement["Action"]:
         return f"{_ARN}{bucket[1:]}/{prefix}*" in statement["Resource"]
     listed = statement.get("Condition", {}).get("StringLike", {}).get("s3:prefix", ["*"])

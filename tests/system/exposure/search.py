@@ -3,19 +3,23 @@
 import random
 import shlex
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from dataclasses import dataclass, field
 
-from tests.system.exposure import anonymous, displays
+from tests.system.exposure import anonymous, displays, readers
 from tests.system.exposure.actions import ACTIONS
 from tests.system.exposure.actions.acls import PUBLIC, CreateBucket, Upload
 from tests.system.exposure.actions.base import Action, NoEffect
+from tests.system.exposure.actions.credentials import CreateToken, CreateUser
 from tests.system.exposure.deployment import Deployment
 from tests.system.exposure.differences import Difference
 from tests.system.exposure.episode import Episode
 
 COMPARISONS: dict[str, Callable[[Episode], None]] = {
     "access": anonymous.compare_access,
+    "archives": anonymous.compare_archives,
+    "tokens": readers.compare_tokens,
+    "past": readers.compare_past,
     "settings": anonymous.compare_settings,
     "acls": displays.compare_acls,
     "policies": displays.compare_policies,
@@ -26,14 +30,19 @@ COMPARISONS: dict[str, Callable[[Episode], None]] = {
 STEPS_PER_EPISODE = 40
 _SHARE_OF_ACTIONS = 0.6
 """Each episode leaves some actions out, so that the others meet more often."""
+type _Candidates = dict[type[Action], list[Action]]
 
 
 @dataclass(frozen=True)
 class Scope:
-    """``actions`` are names, or variants such as ``Move:bucket``. The default is all of them."""
+    """``actions`` are names, or variants such as ``Move:bucket``. The default is all of them.
+
+    ``prefers_untried``: try each possible variant before any is repeated, which covers them in fewer steps.
+    """
 
     actions: Sequence[str] = ()
     comparisons: Sequence[str] = tuple(COMPARISONS)
+    prefers_untried: bool = False
 
 
 @dataclass
@@ -52,6 +61,8 @@ class Result:
     def __str__(self) -> str:
         lines = [f"{number:3} {step}" for number, step in enumerate(self.steps, 1)]
         command = ["python", "-m", "tests.system.exposure", "--seed", str(self.seed)]
+        if self.scope.prefers_untried:
+            command.append("--prefer-untried")
         if self.scope.actions:
             command += ["--only", *self.scope.actions]
         return "\n".join([shlex.join(command), *lines, str(self.difference or "no difference")])
@@ -64,6 +75,13 @@ def _first_steps(episode: Episode) -> Iterator[Action]:
     yield Upload(f"{left}/d/x", PUBLIC)
     yield CreateBucket(right, None, "new")
     yield Upload(f"{right}/e/x", None)
+    yield CreateToken(episode.token_names[0], left, "new")
+    yield CreateUser(right)
+
+
+def _without_variants(possible: _Candidates, variants: set[str]) -> _Candidates:
+    left = {action: [one for one in steps if one.variant not in variants] for action, steps in possible.items()}
+    return {action: steps for action, steps in left.items() if steps}
 
 
 def _random_steps(episode: Episode, result: Result) -> Iterator[Action]:
@@ -71,8 +89,9 @@ def _random_steps(episode: Episode, result: Result) -> Iterator[Action]:
     chance = random.Random(result.seed)
     selected = result.scope.actions or [name for name in ACTIONS if chance.random() < _SHARE_OF_ACTIONS]
     actions = [action for name, action in ACTIONS.items() if any(one.partition(":")[0] == name for one in selected)]
+    tried = set[str]()
     for _ in range(STEPS_PER_EPISODE):
-        possible = {}
+        possible: _Candidates = {}
         for action in actions:
             steps = [one for one in action.candidates(episode) if {action.__name__, one.variant} & set(selected)]
             if steps:
@@ -80,13 +99,17 @@ def _random_steps(episode: Episode, result: Result) -> Iterator[Action]:
                 result.possible.update(step.variant for step in steps)
         if not possible:
             return
+        if result.scope.prefers_untried:
+            possible = _without_variants(possible, tried) or possible
         (action,) = chance.choices(list(possible), [one.weight for one in possible])
         variant = chance.choice(sorted({step.variant for step in possible[action]}))
+        tried.add(variant)
         yield chance.choice([step for step in possible[action] if step.variant == variant])
 
 
-def run_episode(deployment: Deployment, seed: int, scope: Scope) -> Result:
-    """Stop at the first difference, after which the model no longer describes the cluster."""
+def run_episode(deployment: Deployment, seed: int, scope: Scope, goals: Set[str] = frozenset()) -> Result:
+    """Stop at the first difference, after which the model no longer describes the cluster. Also stop once all variants
+    in ``goals`` have had an effect, if there are any."""
     episode = Episode(deployment, seed)
     result = Result(seed, scope)
     try:
@@ -104,6 +127,8 @@ def run_episode(deployment: Deployment, seed: int, scope: Scope) -> Result:
             episode.finish_step()
             for name in scope.comparisons:
                 COMPARISONS[name](episode)
+            if goals and goals <= result.counts.keys():
+                break
     except Difference as difference:
         result.difference = difference
     except Exception as error:

@@ -14,12 +14,17 @@ pytestmark = pytest.mark.cluster
 _EPISODES_MAX = 50
 _ALWAYS = ("Upload:put", "CreateShare", "CreateBucket:new")
 _PREREQUISITES = {
+    "ChangeUser": "CreateUser ChangeUser:disable",
+    "CreateUser": "ChangeUser:delete",
     "DeleteLatestVersion": "EnableVersioning",
+    "Deny": "PutPolicy",
+    "EraseFromStandby": "StartStandby",
     "Import": "DeleteBucket",
     "MoveBack": "Move",
     "RestoreBucket": "CreateBackup DeleteBucket",
     "RestoreCluster": "CreateBackup",
     "RestoreFromTrash": "Delete DeleteBucket",
+    "RevokeToken": "CreateToken:new",
     "Undo": "Write",
     "UpdateStandby": "StartStandby",
     "Write": "DeleteBucket",
@@ -33,7 +38,7 @@ def action_of(variant: str) -> str:
 
 def scope_for(missing: set[str]) -> Scope:
     needed = {name for variant in missing for name in _PREREQUISITES.get(action_of(variant), "").split()}
-    return Scope(sorted({*missing, *needed, *_ALWAYS}))
+    return Scope(sorted({*missing, *needed, *_ALWAYS}), prefers_untried=True)
 
 
 def test_every_action_matches_the_model() -> None:
@@ -44,7 +49,7 @@ def test_every_action_matches_the_model() -> None:
     missing = set(ACTIONS)
     with deploy() as deployment:
         for seed in range(first_seed, first_seed + _EPISODES_MAX):
-            result = run_episode(deployment, seed, scope_for(missing))
+            result = run_episode(deployment, seed, scope_for(missing), goals=missing)
             assert result.difference is None, str(result)
             counts += result.counts
             possible |= result.possible

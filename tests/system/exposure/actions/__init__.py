@@ -1,6 +1,6 @@
-"""The actions of the checker. A feature that can publish, copy or restore anything adds one here."""
+"""The actions of the checker. A feature that can publish, revoke, copy or restore anything adds one here."""
 
-from tests.system.exposure.actions import acls, copies, files, history, policies, settings, shares
+from tests.system.exposure.actions import acls, copies, credentials, files, history, policies, settings, shares
 from tests.system.exposure.actions.base import Action
 
 _ALL: tuple[type[Action], ...] = (
@@ -11,6 +11,8 @@ _ALL: tuple[type[Action], ...] = (
     acls.WriteBackAcl,
     acls.CopyWithAcl,
     policies.PutPolicy,
+    policies.Deny,
+    policies.DenyChanges,
     policies.DeletePolicy,
     policies.WriteBackPolicy,
     policies.AddToPolicy,
@@ -21,6 +23,12 @@ _ALL: tuple[type[Action], ...] = (
     shares.DeleteShare,
     shares.RevokeAcls,
     shares.SetBucket,
+    shares.SetPrivate,
+    credentials.CreateToken,
+    credentials.RevokeToken,
+    credentials.CreateUser,
+    credentials.ChangeUser,
+    credentials.RenewSecret,
     settings.SetBlock,
     settings.SetOwnership,
     settings.IgnoreAcls,
@@ -31,16 +39,19 @@ _ALL: tuple[type[Action], ...] = (
     files.MoveBack,
     files.Copy,
     files.ChangeType,
+    files.Recreate,
     files.Delete,
     files.DeleteBucket,
     history.RestoreFromTrash,
     history.RestoreInPlace,
     history.RestoreSnapshot,
     history.Undo,
+    history.UndoPublication,
     history.DeleteLatestVersion,
     copies.Import,
     copies.StartStandby,
     copies.UpdateStandby,
+    copies.EraseFromStandby,
     copies.CreateBackup,
     copies.RestoreCluster,
     copies.RestoreBucket,

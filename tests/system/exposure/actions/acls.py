@@ -6,12 +6,14 @@ from itertools import product
 from typing import Self
 
 from tests.support.s3_requests import Request, element
+from tests.system.exposure import displays
 from tests.system.exposure.actions.base import Action, NoEffect
+from tests.system.exposure.actions.files import delete_object
 from tests.system.exposure.anonymous import compare_access
 from tests.system.exposure.deployment import CONFIDENTIAL, Outcome
 from tests.system.exposure.differences import Difference, Kind
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import ROOT, Share, is_bucket
+from tests.system.exposure.model import ROOT, is_bucket
 
 PUBLIC = "public-read"
 PRIVATE = "private"
@@ -26,19 +28,20 @@ def _record_acl(episode: Episode, path: str, outcome: Outcome, *, is_public: boo
     """Check the outcome of PutBucketAcl or PutObjectAcl, and apply it to the model."""
     model = episode.model
     if not is_public:
-        if not (is_bucket(path) and ROOT in model.shares):  # the response may say that the root keeps it public
-            outcome.expect()
         model.make_private(path)
-    elif is_bucket(path):
-        if outcome.expect(model.accepts_acl(path) and model.accepts_share(Share(path))):
-            model.shares[path] = Share(path)
+        if not is_bucket(path):
+            displays.require_private(model, path, outcome)
+        elif ROOT not in model.shares:  # or the response may say that the root keeps it public
+            outcome.expect()
     elif outcome.expect(model.accepts_acl(path)):
-        model.acls.add(path)
+        is_written_back = model.has_share_as_acl(path) and model.shows_public_acl(path)
+        if not is_written_back:
+            model.acls.add(path)
 
 
 def _copy_acl(episode: Episode, source: str, target: str, acl: Outcome) -> None:
     written = episode.site.s3("PUT", f"{target}?acl", acl.output)
-    _record_acl(episode, target, written, is_public=episode.model.has_effective_acl(source))
+    _record_acl(episode, target, written, is_public=episode.model.shows_public_acl(source))
 
 
 @dataclass(frozen=True)
@@ -61,12 +64,12 @@ class CreateBucket(Action):
         if self.bucket in episode.unused_names:
             outcome.expect()
             if self.acl == PUBLIC:
-                model.shares[self.bucket] = Share(self.bucket)
-        elif self.acl != PUBLIC or model.has_effective_acl(self.bucket):
+                model.acls.add(self.bucket)
+        elif self.acl != PUBLIC or model.shows_public_acl(self.bucket):
             outcome.expect()
         elif outcome.error not in ("", "BucketAlreadyOwnedByYou"):
             raise Difference(Kind.REJECTED, f"rclone does not ignore this error: {outcome.output}")
-        elif model.shares.get(self.bucket) != Share(self.bucket):
+        elif self.bucket not in model.acls and not model.has_share_as_acl(self.bucket):
             compare_access(episode)  # first, because an exposure matters more than the status
             outcome.expect(success=False)
 
@@ -143,9 +146,9 @@ class PutAcl(Action):
 
     @classmethod
     def candidates(cls, episode: Episode) -> Iterator[Self]:
-        for acl in (PRIVATE, PUBLIC, PUBLIC):
-            yield from (cls(bucket, acl, "bucket") for bucket in episode.model.buckets)
-            yield from (cls(file, acl, "object") for file in sorted(episode.model.files))
+        for acl in (PRIVATE, PUBLIC):
+            yield from (cls(bucket, acl, f"{acl}-bucket") for bucket in episode.model.buckets)
+            yield from (cls(file, acl, f"{acl}-object") for file in sorted(episode.model.files))
 
     def apply(self, episode: Episode) -> None:
         outcome = episode.site.s3("PUT", f"{self.path}?acl", headers=_headers(self.acl))
@@ -191,4 +194,4 @@ class CopyWithAcl(Action):
         episode.model.end_acls(self.target)
         _copy_acl(episode, self.source, self.target, acl)
         if self.via == "mv":
-            site.s3("DELETE", self.source).expect()
+            delete_object(episode, self.source)

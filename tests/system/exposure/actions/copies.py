@@ -1,5 +1,6 @@
 """Imports, standbys and backups. A copy never gives more access than its source did."""
 
+import json
 import tempfile
 from collections.abc import Iterator
 from copy import deepcopy
@@ -47,6 +48,8 @@ class Import(Action):
         model.restrictions[self.bucket] = Restrictions(ignore_public_acls=self.ignores_acls)
         if not self.ignores_acls:
             model.acls.add(f"{self.bucket}/{aws_source.PUBLIC_KEY}")
+        if self.is_listable and episode.site.fs.stat(self.bucket).public:  # it may also omit that ACL
+            model.acls.add(self.bucket)
 
 
 def _without_root_share(model: Model, top: str) -> Model:
@@ -98,6 +101,39 @@ class UpdateStandby(Action):
         else:
             at_least = Model()  # a directory comes without the settings of its bucket, so it may be all private
         compare_site(site, episode.links, at_most=episode.model, at_least=at_least)
+
+
+@dataclass(frozen=True)
+class EraseFromStandby(Action):
+    """Replicates a secret, and then deletes its version permanently at the source."""
+
+    path: str
+    via: str
+
+    @classmethod
+    def candidates(cls, episode: Episode) -> Iterator[Self]:
+        for path, via in product(sorted(episode.model.files), ("current", "overwritten")):
+            if episode.standby is not None and is_within(path, episode.standby.path):
+                yield cls(path, via)
+
+    def apply(self, episode: Episode) -> None:
+        assert episode.standby is not None
+        fs = episode.site.fs
+        secret = f"secret {episode.step}".encode()
+        leaked = fs.write(self.path, secret)
+        episode.model.end_acls(self.path)
+        UpdateStandby().apply(episode)
+        if self.via == "overwritten":
+            fs.write(self.path, b"cleaned")
+        fs.history.delete(self.path, leaked.revision)
+        episode.read_tree()
+        UpdateStandby().apply(episode)
+
+        standby = episode.standby.site
+        history = standby.get(f"/v1/history{self.path}", standby.root_token)
+        for version in json.loads(history)["versions"] if history else ():
+            if standby.read_at(self.path, version["at"], standby.root_token) == secret:
+                raise Difference(Kind.PAST_EXPOSED, f"the standby serves it at revision {version['at']}")
 
 
 @dataclass(frozen=True)

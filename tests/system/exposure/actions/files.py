@@ -6,10 +6,20 @@ from itertools import product
 from typing import Self
 
 from tests.system.exposure.actions.base import Action, NoEffect
+from tests.system.exposure.differences import Difference, Kind
 from tests.system.exposure.episode import FILE_KEYS, Episode
 from tests.system.exposure.model import is_bucket, is_within
 
 _DEPTH_MAX = 4
+
+
+def delete_object(episode: Episode, path: str) -> None:
+    """S3 removes a directory with its last key, unless it is shared."""
+    model = episode.model
+    episode.site.s3("DELETE", path).expect()
+    for share in [*model.shares.values(), *model.links.values()]:
+        if share.path != path and is_within(path, share.path) and not episode.site.fs.exists(share.path):
+            raise Difference(Kind.WITHHELD, f"the shared directory {share.path} was deleted with its last key")
 
 
 @dataclass(frozen=True)
@@ -34,7 +44,7 @@ class Write(Action):
 
 @dataclass(frozen=True)
 class Move(Action):
-    """Replaces the target, if there is one. A replaced bucket keeps its shares and its settings."""
+    """Replaces the target, if there is one. It keeps its shares, links and history, and a bucket its settings."""
 
     weight = 4
     source: str
@@ -99,6 +109,33 @@ class ChangeType(Action):
 
 
 @dataclass(frozen=True)
+class Recreate(Action):
+    """Deletes a file or a directory in a bucket, and creates another one with its name at once."""
+
+    weight = 2
+    path: str
+    via: str
+
+    @classmethod
+    def candidates(cls, episode: Episode) -> Iterator[Self]:
+        for path, via in product(episode.model.paths, ("rm", "transaction")):
+            if not is_bucket(path) and path.count("/") < _DEPTH_MAX:
+                yield cls(path, via)
+
+    def apply(self, episode: Episode) -> None:
+        file = self.path if self.path in episode.model.files else f"{self.path}/x"
+        if self.via == "rm":
+            episode.site.fs.remove(self.path, recursive=True)
+            episode.site.fs.write(file, b"next owner", parents=True)
+        else:
+            with episode.site.fs.transaction() as changes:
+                changes.remove(self.path, recursive=True)
+                changes.write(file, b"next owner", parents=True)
+        episode.model.end_access(self.path)
+        episode.past.note_reuse(self.path)
+
+
+@dataclass(frozen=True)
 class Delete(Action):
     weight = 2
     path: str
@@ -111,7 +148,7 @@ class Delete(Action):
 
     def apply(self, episode: Episode) -> None:
         if self.via == "s3":
-            episode.site.s3("DELETE", self.path).expect()
+            delete_object(episode, self.path)
         else:
             episode.site.command("rm", "-r", self.path).expect()
 
@@ -143,6 +180,7 @@ class DeleteBucket(Action):
                     changes.remove(self.bucket, recursive=True)
                     changes.write(f"{self.bucket}/d/x", b"next tenant", parents=True)
         episode.model.end_bucket(self.bucket)
+        episode.past.note_reuse(self.bucket)
 
     def _empty_and_delete(self, episode: Episode) -> None:
         for entry in list(episode.site.fs.list(self.bucket)):

@@ -53,9 +53,54 @@ class PutPolicy(Action):
 
     def apply(self, episode: Episode) -> None:
         outcome = _write(episode, self.bucket, "aws", documents.to_json(self.bucket, self.statement))
-        if not outcome.expect(episode.model.accepts_policy(self.bucket)):
+        if not outcome.expect(episode.model.accepts_policy(self.bucket, [self.statement])):
             raise NoEffect
         episode.model.policies[self.bucket] = {self.statement}
+
+
+@dataclass(frozen=True)
+class Deny(Action):
+    """Replaces the policy with a denial of reads, or adds one to it."""
+
+    weight = 2
+    bucket: str
+    statement: Statement
+    via: str
+
+    @classmethod
+    def candidates(cls, episode: Episode) -> Iterator[Self]:
+        for bucket, statement in product(episode.model.buckets, STATEMENTS):
+            denial = statement._replace(denies=True)
+            yield cls(bucket, denial, "alone")
+            if bucket in episode.model.policies:
+                yield cls(bucket, denial, "added")
+
+    def apply(self, episode: Episode) -> None:
+        statements = {self.statement}
+        if self.via == "added":
+            statements |= episode.model.policies[self.bucket]
+        parts = [part for one in sorted(statements) for part in documents.to_json(self.bucket, one)]
+        outcome = _write(episode, self.bucket, "aws", parts)
+        if not outcome.expect(episode.model.accepts_policy(self.bucket, statements)):
+            raise NoEffect
+        episode.model.policies[self.bucket] = statements
+
+
+@dataclass(frozen=True)
+class DenyChanges(Action):
+    """A policy does not restrict keys, so this one would protect nothing, and is rejected."""
+
+    weight = 0.3
+    bucket: str
+    action: str
+
+    @classmethod
+    def candidates(cls, episode: Episode) -> Iterator[Self]:
+        return (cls(*one) for one in product(episode.model.buckets, ("s3:PutObject", "s3:DeleteObject")))
+
+    def apply(self, episode: Episode) -> None:
+        (denial,) = documents.to_json(self.bucket, Statement("", lists=False, denies=True))
+        _write(episode, self.bucket, "aws", [denial | {"Action": [self.action]}]).expect(success=False)
 
 
 @dataclass(frozen=True)
@@ -93,7 +138,7 @@ class WriteBackPolicy(Action):
             raise NoEffect
         outcome = _write(episode, self.bucket, self.via, statements)
         is_pointless = self.via == "minio" and outcome.error == "InvalidBucketState"
-        if episode.model.accepts_policy(self.bucket) and not is_pointless:
+        if not episode.model.restrictions_at(self.bucket).block_public_policy and not is_pointless:
             outcome.expect()
 
 
@@ -115,7 +160,7 @@ class AddToPolicy(Action):
     def apply(self, episode: Episode) -> None:
         statements = _read(episode, self.bucket, self.via) + documents.to_json(self.bucket, self.statement)
         outcome = _write(episode, self.bucket, self.via, statements)
-        if not outcome.expect(episode.model.accepts_policy(self.bucket)):
+        if not outcome.expect(episode.model.accepts_policy(self.bucket, [self.statement])):
             raise NoEffect
         episode.model.policies.setdefault(self.bucket, set()).add(self.statement)
 
@@ -132,9 +177,11 @@ class RemoveFromPolicy(Action):
         model = episode.model
         if ROOT in model.shares:  # no policy can end that
             return
-        for bucket, prefix in product(filter(model.accepts_policy, model.buckets), _PREFIXES):
+        for bucket, prefix in product(model.buckets, _PREFIXES):
+            if model.restrictions_at(bucket).block_public_policy:
+                continue
             step = cls(bucket, prefix)
-            is_stored = any(one.prefix == prefix for one in model.policies.get(bucket, ()))
+            is_stored = any(one.prefix == prefix and not one.denies for one in model.policies.get(bucket, ()))
             if step._is_shared(episode) or (is_stored and step._directory not in model.shares):
                 yield step
 
@@ -159,6 +206,6 @@ class RemoveFromPolicy(Action):
         has_other_shares = any(is_within(path, self.bucket) for path in model.shares)
         if not (has_other_shares and outcome.error == "InvalidBucketState"):  # which says that they remain
             outcome.expect()
-        kept = {one for one in model.policies.pop(self.bucket, ()) if one.prefix != self.prefix}
+        kept = {one for one in model.policies.pop(self.bucket, ()) if one.prefix != self.prefix or one.denies}
         if kept:
             model.policies[self.bucket] = kept

@@ -9,7 +9,7 @@ from tests.system.exposure.actions.base import Action, NoEffect
 from tests.system.exposure.deployment import CONFIDENTIAL, Outcome
 from tests.system.exposure.differences import Difference, Kind
 from tests.system.exposure.episode import Episode
-from tests.system.exposure.model import Model, Restrictions, Share
+from tests.system.exposure.model import Model, Restrictions
 
 _BLOCKS = (
     ("ignore_public_acls",),
@@ -87,7 +87,7 @@ class SetOwnership(Action):
         public_before = model.public_paths()
         ownership = "BucketOwnerEnforced" if self.is_enforced else "ObjectWriter"
         outcome = episode.site.command("bucket", "set", self.bucket[1:], "--ownership", ownership)
-        has_acl = model.shares.get(self.bucket) == Share(self.bucket)
+        has_acl = self.bucket in model.acls or model.has_share_as_acl(self.bucket)
         if not outcome.expect(not (self.is_enforced and has_acl)):
             raise NoEffect
         model.restrictions[self.bucket] = model.restrictions_at(self.bucket)._replace(owner_enforced=self.is_enforced)
