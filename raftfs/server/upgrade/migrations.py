@@ -281,7 +281,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             number INTEGER PRIMARY KEY, author TEXT NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL,
             kind TEXT NOT NULL, path TEXT NOT NULL, name TEXT NOT NULL, old TEXT, new TEXT)""",
         "CREATE INDEX lasting_change_by_author ON lasting_change (author, revision)",
-        # See ``tables.name_ownership``.
+        # See ``version_tables.name_ownership``.
         "ALTER TABLE below ADD COLUMN owned_since_ms INTEGER",
     ),
 }

@@ -18,9 +18,9 @@ from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.tables import namespace
-from raftfs.server.state.tables.name_ownership import load_owned_since_ms, record_arrival, store_owned_since_ms
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.public_flags import PublicFlags
+from raftfs.server.state.version_tables.name_ownership import load_owned_since_ms, record_arrival, store_owned_since_ms
 
 
 class RenameAndCopyHandler:

@@ -1,7 +1,7 @@
 """Tells the past of the directory at a path from that of earlier directories with this name (docs/design/security.md).
 
 The names in the history are the evidence. Where they were pruned, or never existed in this cluster, times decide; see
-``tables.name_ownership``. **No command may use this module**, so its rules can change.
+``version_tables.name_ownership``. **No command may use this module**, so its rules can change.
 """
 
 import sqlite3
@@ -25,12 +25,12 @@ from raftfs.server.state.queries.path_history import (
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.authorship import is_delayed, is_followed_by_delayed_run, load_authors
-from raftfs.server.state.tables.name_ownership import load_owned_since_ms
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.version_tables.history_policies import load_bucket_deletion
 from raftfs.server.state.version_tables.kept_versions import select_kept_rows, supports_kept_versions
 from raftfs.server.state.version_tables.locked_versions import origin_of
+from raftfs.server.state.version_tables.name_ownership import load_owned_since_ms
 from raftfs.server.state.version_tables.read_holds import find_held_version
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
 from raftfs.server.state.version_tables.version_ids import load_versioning
