@@ -28,9 +28,9 @@ from raftfs.server.api.files.reading import file_response, head_response, may_ex
 from raftfs.server.consensus import MovableRead
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
-from raftfs.server.service.files.work_budget import OverBudget
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.visible_past import VisiblePast
+from raftfs.server.service.work_budget import OverBudget
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
 lazy from raftfs.common.http import Request

@@ -40,13 +40,13 @@ from raftfs.server.service.command_permissions import (
     permissions_to_manage,
 )
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.files.work_budget import OverBudget
 from raftfs.server.service.history_guard import require_history_stays
 from raftfs.server.service.ignored_acls import without_ignored_acls
 from raftfs.server.service.past_guard import names_the_past, require_own_past
 from raftfs.server.service.quota_guard import require_quotas_stay
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.visible_past import VisiblePast
+from raftfs.server.service.work_budget import OverBudget
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state import Lease, Reader, commands
 from raftfs.server.state.access import anonymous_writers

@@ -11,8 +11,8 @@ from raftfs.common.buckets import bucket_of
 from raftfs.errors import NotFound
 from raftfs.limits import LOOP_HISTORY_STEPS_MAX
 from raftfs.server.service.caller import Caller, current_caller
-from raftfs.server.service.files.work_budget import run_within_budget
 from raftfs.server.service.required_actions import Need
+from raftfs.server.service.work_budget import run_within_budget
 from raftfs.server.state import Reader
 from raftfs.server.state.access.tokens import load_token
 from raftfs.server.state.chunks.uploads import load_last_activity_ms

@@ -6,7 +6,7 @@ from raftfs.common.buckets import MalformedSetting
 from raftfs.common.protocol.misses import Miss
 from raftfs.limits import LOOP_HISTORY_STEPS_MAX
 from raftfs.server.service.bucket_cache import BucketState
-from raftfs.server.service.files.work_budget import OverBudget, run_within_budget
+from raftfs.server.service.work_budget import OverBudget, run_within_budget
 from raftfs.server.state import Reader, Removal
 from raftfs.server.state.queries.version_lookup import find_current_marker
 

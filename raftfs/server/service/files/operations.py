@@ -50,7 +50,6 @@ from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
 from raftfs.server.service.files.reads import OpenFile, ReadGate
-from raftfs.server.service.files.work_budget import OverBudget, run_within_budget
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.public_metadata import VisibleMetadata
@@ -58,6 +57,7 @@ from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.visible_past import VisiblePast
+from raftfs.server.service.work_budget import OverBudget, run_within_budget
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
