@@ -119,7 +119,7 @@ async def test_no_command_reaches_the_earlier_owner(site: Site) -> None:
         ("/v1/compose", {"path": f"{HOME}/5", "parts": [{"path": file, "revision": site.old}]}),
         ("/v1/version-tags", {"path": file, "version_id": site.version_id, "tags": {"a": "b"}}),
         ("/v1/legal-hold", {"path": file, "revision": revision, "legal_hold": True}),
-        ("/v1/transactions", {"operations": [{"op": "restore", "path": file, "revision": site.old}]}),
+        ("/v1/transactions", {"operations": [{"op": "revert", "path": file, "revision": site.old}]}),
         ("/v1/compose", {"path": f"{HOME}/6", "parts": [{"upload": UPLOAD}]}),
     ]
     for target, body in requests:
