@@ -18,6 +18,7 @@ from raftfs.common.redaction import Secret
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import Conflict, Forbidden, NotADirectory, NotFound, Unauthorized
 from raftfs.models import Consistency, Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
+from raftfs.models.bucket_policy import PolicyEntry, denied_reads
 from raftfs.models.public_access import PublicAccess, PublicEntryList, PublicSource, describe_remaining, in_effect
 from raftfs.models.validation import build_model
 
@@ -67,23 +68,37 @@ class Shares[C](Namespace[C]):
     @call
     async def delete(self, share: StorePath, *, timeout: float | None = None) -> None:
         """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``list``,
-        or a path, which revokes all shares of that path and makes its current version private (see ``set_public``).
-        Raises NotFound, Forbidden."""
+        or a path, which revokes all shares of that path and the ACL of its current version (see ``set_public``).
+        A bucket policy that denies reads is deleted only by its name. Raises NotFound, Forbidden, and Conflict if such
+        a policy keeps the path public."""
         text = str(share)
+        if text.startswith("/"):
+            await self._delete_at_path(paths.normalize(text), timeout)
+            return
         digest = share_digest(text.partition(_SHARE_LINK_PREFIX)[2].partition("/")[0]) if "://" in text else None
-        if digest is not None:
-            names = [share_name(digest)]
-        elif text.startswith("/"):
-            path = paths.normalize(text)
-            names = [one.name for one in await self.list(timeout=timeout) if one.path == path]
-            if await self._is_public_version(path, timeout):
-                await self._remove_acl(path, timeout)
-            elif not names:
-                raise NotFound(await self._describe_unshared(path))
-        else:
-            names = [text]
+        await self._delete(named_target("shares", text if digest is None else share_name(digest)), timeout)
+
+    async def _delete_at_path(self, path: str, timeout: float | None) -> None:
+        shares = [one for one in await self.list(timeout=timeout) if one.path == path]
+        # Without its Deny, the ACLs and shares in the bucket would publish more than before.
+        keeps_policy = any(one.policy for one in shares) and await self._denies_reads(path[1:], timeout)
+        names = [one.name for one in shares if not (one.policy and keeps_policy)]
+        is_flagged = await self._is_public_version(path, timeout)
+        if is_flagged:
+            await self._remove_acl(path, timeout)
         for name in names:
             await self._delete(named_target("shares", name), timeout)
+        if keeps_policy and any(source.type == "policy" for source in (await self._explain(path)).in_effect):
+            raise Conflict(
+                f"{path} is still public through its bucket policy, which stays because of its Deny: end all public "
+                f"access with `raftfs bucket set {path[1:]} --private`"
+            )
+        if not is_flagged and not names:
+            raise NotFound(await self._describe_unshared(path))
+
+    async def _denies_reads(self, bucket: str, timeout: float | None) -> bool:
+        document = (await self._get(named_target("policies", bucket), PolicyEntry, timeout)).document
+        return document is not None and denied_reads(document, bucket) is not None
 
     @call
     async def set_public(

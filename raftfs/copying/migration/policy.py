@@ -12,7 +12,7 @@ _ACTIONS: Final = ("s3:GetObject", "s3:GetBucketLocation", "s3:ListBucket")
 
 def supported_part(document: str, bucket: str) -> str | None:
     """Return a policy with the permissions of ``document`` that raftfs supports, or None if there are none. It has none
-    if one of its denials is not supported, or restricts them: without that statement, they could allow more."""
+    if one of its denials is not supported: without that statement, they could allow more."""
     try:
         policy = json.loads(document)
         statements = sorted(as_list(policy["Statement"]), key=canonical_text)

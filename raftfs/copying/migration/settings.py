@@ -23,7 +23,7 @@ from raftfs.interfaces.s3.operations.settings.public_access_block import parse_b
 from raftfs.interfaces.s3.protocol import lifecycle, xml
 from raftfs.interfaces.s3.protocol.documents import SCHEMAS
 from raftfs.interfaces.s3.protocol.errors import S3Error
-from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy, parse_policy
+from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy, parse_new_policy
 from raftfs.models.buckets import RECEIVER_ARN_PATTERN, BucketSettings
 from raftfs.models.lifecycle import LifecycleRule
 
@@ -340,7 +340,7 @@ class _SettingsReader:
             return None
         document = body.decode(errors="replace")
         try:
-            access = parse_policy(document, self.bucket.name)
+            access = parse_new_policy(document, self.bucket.name)
         except (MalformedPolicy, UnsupportedPolicy) as error:
             reason = str(error)
         else:

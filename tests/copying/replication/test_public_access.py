@@ -9,9 +9,14 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient, Transaction
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, SERVED_FORMAT_MIN
+from raftfs.copying.portable.configuration_reader import read_configuration
+from raftfs.copying.portable.configuration_writer import write_configuration
+from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote
 from raftfs.copying.replication.target import Standby
+from raftfs.models.configuration import Configuration, PublicShareRecord
 from tests.copying.replication.clusters import interrupt_large_change
 from tests.copying.replication.standby_checker import catch_up
 from tests.interfaces.s3.operations.access_documents import with_denial
@@ -101,6 +106,36 @@ async def test_a_denial_is_never_left_behind(sites):
         assert not await is_readable(target, "/whole/d/open")
     await catch_up(sites, ["/part/d", "/whole"])
     assert await target.buckets.show_policy("whole") is None
+
+
+async def test_a_stored_policy_that_only_denies_changes_is_replicated(sites):
+    source, target = sites
+    document = with_denial("old", {}, {"*": ["DeleteObject"]})
+    await source.buckets.create("old")
+    stored = Configuration(public_shares=[PublicShareRecord(path="/old", policy=document)])
+    await write_configuration(source, stored, Omissions(), replace=False, pause_rules=False)
+    await catch_up(sites, **ALL)
+    assert await target.buckets.show_policy("old") == document
+
+
+async def test_a_denial_needs_members_that_all_enforce_it(clusters):
+    source = await clusters.new("a", "/site/secret", auth=True)
+    target = await clusters.new("b", version=Since.DENIED_READS - 1, auth=True)
+    document = with_denial("site", {"*": ["GetObject"]}, {"secret": ["GetObject"]})
+    await source.buckets.set_policy("site", document)
+    await target.buckets.create("site")
+    with pytest.raises(errors.UpgradeUnfinished):
+        await target.buckets.set_policy("site", document)
+    omissions = Omissions()
+    await write_configuration(
+        target,
+        await read_configuration(source, omissions, ["public_shares"]),
+        omissions,
+        replace=True,
+        pause_rules=False,
+    )
+    assert "requires data format" in "".join(omissions.lines())
+    assert await target.buckets.show_policy("site") is None
 
 
 async def test_flags_end_when_only_a_part_of_their_bucket_is_still_replicated(sites):

@@ -508,7 +508,7 @@ def test_policy_never_grants_more(migration: Migration, mc: Shell, cluster: Loca
     policy["Statement"].append({"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": resource})
     migration.old.put_bucket_policy(Bucket=bucket, Policy=json.dumps(policy))
     migration.run()
-    assert migration.differences["(policy)"].startswith("it is left out")
+    assert migration.differences["(policy)"].startswith("only its anonymous reads are imported")
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/secret").status == 403
 
 

@@ -4,7 +4,6 @@ A cluster that is in use may have ended it since the backup. So any other restor
 backup had public.
 """
 
-import json
 import shlex
 from collections.abc import Container, Iterable, Sequence
 
@@ -15,8 +14,9 @@ from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable.configuration import ignores_public_acls
 from raftfs.copying.portable.configuration_reader import read_configuration
+from raftfs.copying.portable.denials import denies_reads, has_only_denials, only_denials
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.models.bucket_policy import list_statements, with_bucket_name
+from raftfs.models.bucket_policy import with_bucket_name
 from raftfs.models.configuration import Configuration, PublicShareRecord
 
 
@@ -31,24 +31,14 @@ def describe_exposure(target: str, wanted: Configuration, cluster: Configuration
         f"`raftfs share delete {share.share_name}`"
         for share in cluster.public_shares or ()
         if share.path == paths.ROOT or paths.is_inside(share.path, target)
-        if _access(share) not in allowed and _allows_anything(share)
+        if _access(share) not in allowed and not has_only_denials(share)
     ]
 
 
 def select_denials(configuration: Configuration, bucket_paths: Container[str]) -> Configuration:
     """Return the policies of these buckets with only their ``Deny`` statements, which must precede the files' ACLs."""
-    denials = []
-    for share in configuration.public_shares or ():
-        if share.policy is not None and share.path in bucket_paths:
-            document = json.loads(share.policy)
-            document["Statement"] = [one for one in list_statements(document) if one["Effect"] == "Deny"]
-            if document["Statement"]:
-                denials.append(PublicShareRecord(path=share.path, policy=json.dumps(document, separators=(",", ":"))))
-    return Configuration(public_shares=denials)
-
-
-def _allows_anything(share: PublicShareRecord) -> bool:
-    return share.policy is None or any(one["Effect"] != "Deny" for one in list_statements(json.loads(share.policy)))
+    policies = [one for one in configuration.public_shares or () if one.path in bucket_paths and denies_reads(one)]
+    return Configuration(public_shares=list(map(only_denials, policies)))
 
 
 async def describe_left_private(job: RestoreJob, roots: Sequence[Root], snapshot_revision: int | None) -> list[str]:

@@ -126,6 +126,18 @@ def test_an_anonymous_writer_cannot_copy_a_denied_key(site: Site) -> None:
         site.fs.admin.cluster.set_settings({"allow_anonymous_writes": None})
 
 
+def test_revoking_the_shares_of_a_bucket_keeps_its_denials(site: Site) -> None:
+    site.publish("acl")
+    site.publish("/{}")
+    site.set_policy({}, DENIAL)
+    site.fs.shares.delete(f"/{site.bucket}")
+    assert site.readable() == OPEN
+    site.set_policy(EVERYTHING, DENIAL)
+    with pytest.raises(errors.Conflict, match="its Deny"):
+        site.fs.shares.delete(f"/{site.bucket}")
+    assert site.readable() == OPEN
+
+
 def test_a_denial_cannot_expire_with_its_token(site: Site) -> None:
     token = site.fs.admin.tokens.create(f"{site.bucket}-short", [f"writer:/{site.bucket}"], expires_s=3600)
     with raftfs.connect(site.fs.options.endpoints[0], token=token) as short_lived:
