@@ -25,7 +25,6 @@ async def grant_access(site: AsyncClient, name: str) -> str:
 
 
 async def revoke_access(site: AsyncClient, name: str, link: str) -> None:
-    await site.shares.set_public(f"/{name}/public", False)
     await site.admin.tokens.revoke(f"{name}-key")
     await site.admin.policies.set(f"{name}-narrowed", READ)
     await site.admin.users.delete(f"{name}-deleted")
@@ -39,6 +38,7 @@ async def revoke_access(site: AsyncClient, name: str, link: str) -> None:
     for share in await site.shares.list():
         if share.path == f"/{name}":
             await site.shares.delete(share.name)
+    await site.shares.set_public(f"/{name}/public", False)
 
 
 async def unmerged(site: AsyncClient) -> set[tuple[str, str]]:
