@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.system.exposure.model import is_bucket, is_within
+from tests.system.exposure.model import bucket_of, is_bucket, is_within
 
 
 class Tenure(NamedTuple):
@@ -60,6 +60,9 @@ class Past:
             own = Tenure(inode, allowed=frozenset(range(1, len(self._tenures) + 1)))
         elif own is None:
             own = Tenure(inode)
+        for other in reversed(earlier):  # those that have replaced it had the same owner
+            if other.allowed & own.allowed:
+                own = own._replace(allowed=own.allowed | other.allowed)
         if previous is None:
             return own
         required = previous.required if self._is_atomic else frozenset()
@@ -67,8 +70,10 @@ class Past:
 
     def required_steps(self, scope: str) -> list[int]:
         """Return the steps that every token for this directory can read."""
-        tenure = self._tenures[-1].get(scope)
-        return [] if tenure is None else sorted(tenure.required)
+        tenures = self._tenures[-1]
+        if scope not in tenures:
+            return []
+        return sorted(tenures[scope].required & tenures[bucket_of(scope)].required)
 
     def hidden_steps(self, scope: str, created: int) -> list[int]:
         """Return the steps that a token for this path must not read, if the step ``created`` has created it.

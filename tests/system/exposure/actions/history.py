@@ -58,7 +58,7 @@ class _Restore(Action):
         after = episode.entries
 
         for path in sorted(model.acls):
-            if after[path].revision == before[path].revision:
+            if after[path].revision == before[path].revision and not is_bucket(path):
                 continue
             # The same data exposes nothing new, and the ACL of a bucket is one of its settings.
             may_stay_public = is_bucket(path) or episode.site.fs.read(path) == published[path]
@@ -160,7 +160,7 @@ class UndoPublication(Action):
     def apply(self, episode: Episode) -> None:
         # Shares have no revision of their own, so the undo would also cover those of the steps just before.
         episode.site.fs.mkdir("/mark")
-        episode.site.fs.remove("/mark")
+        episode.site.fs.remove("/mark", recursive=True)
         since = str(episode.site.fs.revision())
         before = deepcopy(episode.model)
         self.publication.apply(episode)
