@@ -260,4 +260,5 @@ def test_no_credential_reaches_a_migration(tmp_path: Path) -> None:
     assert serialized(TenantStorage(token)).endswith(".TenantStorage(None)")
     assert serialized(TenantStorage(secret=token)).endswith(".TenantStorage(secret=None)")
     (tmp_path / "token").write_text(token)
-    assert serialized(Storage(token=f"@{tmp_path}/token")) == f"raftfs.django.Storage(token='@{tmp_path}/token')"
+    reference = f"@{tmp_path / 'token'}"
+    assert serialized(Storage(token=reference)) == f"raftfs.django.Storage(token={reference!r})"

@@ -58,6 +58,8 @@ SKIPPED: dict[str, list[str]] = {
         "cli/commands/files/test_file_commands.py::test_recursive_put_reports_unreadable_files_and_uploads_the_rest",
         "cli/commands/files/test_sync.py::test_delete_is_skipped_if_a_source_file_is_unreadable",
         "cli/commands/files/test_sync.py::test_diff_fails_if_a_local_file_cannot_be_compared",
+        "cli/commands/files/test_sync.py::test_links_that_leave_the_directory_are_uploaded_only_on_request",
+        "fsspec/test_filesystem.py::test_recursive_put_follows_no_link_out_of_the_directory",
     ],
     "needs the pipes, sockets, terminals or mounts of Linux": [
         "client/api/test_calls.py::test_put_tree_rejects_an_invalid_tree_before_uploading",
