@@ -85,5 +85,6 @@ class Since:
     NAME_OWNERSHIP: Final = 11  # a directory that is moved or restored records since when its owner has had the name
     REPLACED_TREES: Final = 11  # a directory that is replaced with its entries is in the list of deletions
     RESTORES_KEEP_SETTINGS: Final = 11  # a restored directory takes over quotas, lifecycle rules and the creation time
+    INTERRUPTIONS: Final = 11  # a lag report has the reason why its replicator keeps failing
     INTERMEDIATE_SAVES: Final = 11  # pruning counts the saves of a mount's open file apart from other versions
     CHECKSUMS_OF_CONTENT: Final = 11  # metadata that is written back does not give other content an S3 checksum

@@ -14,6 +14,8 @@ _SourceRevision = Annotated[StoreRevision, Field(ge=0, le=limits.FOLLOWED_REVISI
 _TimestampMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
 _Identifier = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX)]
 
+IDENTITY_SEPARATOR: Final = "#"
+"""Separates the name of a target from the start of its identity, in the lag reports of its source."""
 OLDEST_CHANGE: Final = "oldest"
 """In place of a cursor of ``VersionChanges``: start with the oldest change that is retained."""
 
@@ -233,10 +235,11 @@ class Lag(_Response):
     """The replication lag: the changes on the source that have not yet reached the target.
 
     - ``seconds``: the age of the oldest such change.
-    - ``revisions``: the number of revisions that the target is behind.
+    - ``revisions``: the number of revisions that the target is behind; at least 1 while old versions are being copied.
     - ``bytes``: the total size of the files that these revisions write. The amount of data to transfer can be smaller.
     - ``is_diverged``: true if replication has stopped because the source has lost changes that the target has.
-    - ``failed_files``: the number of files that replication has skipped. The other fields do not include them.
+    - ``failed_files``: the number of files, versions and configuration records that replication has skipped. The other
+      fields do not include them.
     """
 
     seconds: float = Field(ge=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)
@@ -247,22 +250,26 @@ class Lag(_Response):
 
 
 class LagRequest(_Request):
-    """The body of ``POST /v1/follow/lag``. ``source`` and ``target`` are each a cluster ID or the URL of a bucket. If
-    ``lag`` is omitted, the stored report for this pair is deleted.
+    """The body of ``POST /v1/follow/lag``. ``source`` and ``target`` are each a cluster ID or the URL of a bucket. On
+    the source, ``target`` ends with "#" and the start of its identity. Without ``lag``, an ``interruption`` is added to
+    the stored report for this pair. With neither, that report is deleted.
     """
 
     source: _Identifier
     target: _Identifier
     lag: Lag | None = None
+    interruption: str | None = Field(None, max_length=limits.FAILURE_REASON_CHARACTERS_MAX)
 
 
 class LagReport(_Response):
-    """A replicator's most recent lag report, which was received ``age_s`` seconds ago."""
+    """A replicator's most recent lag report, which was received ``age_s`` seconds ago. ``interruption``: why its
+    attempts have failed since then, if they have."""
 
     source: str
     target: str
     lag: Lag
     age_s: float
+    interruption: str | None = None
 
 
 class FollowStatus(_Response):

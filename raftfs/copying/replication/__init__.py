@@ -1,6 +1,6 @@
 """Asynchronous replication. A stateless *replicator* watches a *source* cluster and applies its changes to a *target*
 (a standby cluster or a ``bucket``). Each transaction on a standby also updates the standby *marker*, which records the
-source revision reached. Start reading at ``replication_and_failover``.
+source revision reached. Start reading at ``replication_and_failover`` and ``loop``.
 
 This must never happen: a change is applied twice or omitted, readers of the standby see a tree that the source never
 had, or data that only one cluster has is overwritten.
@@ -11,7 +11,7 @@ from raftfs.copying.replication.failback.report import FailbackChange
 from raftfs.copying.replication.history.withheld_restore import restore_withheld
 from raftfs.copying.replication.history.withheld_versions import purge_withheld
 from raftfs.copying.replication.lag import measure_lag
-from raftfs.copying.replication.left_out import list_left_out
+from raftfs.copying.replication.left_out import count_missing, list_left_out
 from raftfs.copying.replication.replication_and_failover import (
     detach,
     fail_back,
@@ -31,6 +31,7 @@ __all__ = [
     "Lag",
     "Marker",
     "ScheduledRateLimit",
+    "count_missing",
     "detach",
     "fail_back",
     "follow",

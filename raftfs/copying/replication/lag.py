@@ -4,26 +4,29 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
-from typing import NamedTuple
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice
 from raftfs.copying.replication.batch import replicated_changes
-from raftfs.copying.replication.enrollment import make_file_origin_check
-from raftfs.copying.replication.failures import count_skipped_files
-from raftfs.copying.replication.source_check import verify_source
-from raftfs.copying.replication.target import Standby
+from raftfs.copying.replication.enrollment import Enrollment
+from raftfs.copying.replication.left_out import add_omissions
+from raftfs.copying.replication.source_check import make_file_origin_check, verify_source
+from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
-from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
+from raftfs.models.replication import IDENTITY_SEPARATOR, Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
+
+_IDENTITY_CHARACTERS: Final = 8
 
 
 class _PendingEvents(NamedTuple):
@@ -100,71 +103,115 @@ async def _total_bytes(client: AsyncClient, roots: Sequence[str]) -> int:
 
 
 async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
-    """Return the lag of a target with this marker. Passing ``target`` improves the byte count during the initial copy.
-    Raises Conflict if the marker names another cluster, and Diverged if the source has lost replicated changes."""
-    origin_check = None if target is None else make_file_origin_check(await Standby.load(target))
-    await verify_source(
-        source, marker, advice.FollowArgs.from_clients(source, target or "TARGET", marker.paths), origin_check
-    )
-    return await LagMeter(source).measure(marker, target)
+    """Return the lag of a target with this marker. With ``target``, it also covers what that cluster lacks apart from
+    recent changes. Raises Conflict if the marker names another cluster, and Diverged if the source has lost changes."""
+    standby = None if target is None else await Standby.load(target)
+    request = advice.FollowArgs.from_clients(source, target or "TARGET", marker.paths)
+    await verify_source(source, marker, request, None if standby is None else make_file_origin_check(standby))
+    lag = await LagMeter(source).measure(marker, target)
+    if standby is not None:
+        add_omissions(lag, standby.status)
+    return lag
 
 
-async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: StoreRevision) -> bool:
+async def has_caught_up(source: AsyncClient, marker: Marker, revision: StoreRevision) -> bool:
     """Return True if a target with this marker has all changes up to ``revision``. Raises like ``measure_lag``."""
-    if marker is None or marker.revision is None:
+    if marker.revision is None:
         return False
     lag = await measure_lag(source, marker)
     return marker.revision >= revision or not lag.revisions
 
 
-async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
-    """Report to both clusters that the source has lost changes. The arguments are as for ``periodic_lag_reports``."""
-    for cluster in filter(None, (target, source)):
-        with suppress(RaftfsError):
-            await report_lag(cluster, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
+def report_name(name: str, identity: str | None) -> str:
+    """Return the name of a target in the lag reports of its source, which may have several targets with one name."""
+    return name if identity is None else f"{name}{IDENTITY_SEPARATOR}{identity[:_IDENTITY_CHARACTERS]}"
 
 
-async def report_lag(cluster: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
-    """Send a lag report to a cluster. With ``lag`` None, delete the stored report."""
-    request = json_request("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)
-    sent = Request(
-        request.method, request.target, frozenset({204}), headers=request.headers, body=request.body, mutation=True
-    )
-    await cluster._transport.send(sent, read_response)
+async def report_lag(
+    cluster: AsyncClient, source: str, target: str, lag: Lag | None, interruption: str | None = None
+) -> None:
+    """Send a lag report to a cluster, or the reason of an ``interruption``. With neither, delete the stored report."""
+    body = LagRequest(source=source, target=target, lag=lag, interruption=interruption)
+    request = json_request("POST", "/v1/follow/lag", body, None)
+    await cluster._transport.send(replace(request, ok_statuses=frozenset({204})), read_response)
 
 
-@asynccontextmanager
-async def periodic_lag_reports(
-    source: AsyncClient,
-    target: AsyncClient | None,
-    name: str,
-    marker: Callable[[], Marker],
-    failures: Callable[[], Iterable[FailedPath] | None],
-) -> AsyncIterator[None]:
-    """Report the lag to both clusters periodically during the ``with`` block, and once more at its end. ``target`` is
-    None for a bucket. ``name`` is the target's cluster ID or URL."""
+class LagReporter:
+    """Reports the state of a target to the source and, if the target is a cluster, to that."""
 
-    meter = LagMeter(source)
+    def __init__(self, source: AsyncClient, target: Enrollment) -> None:
+        self._source = source
+        self._target = target
+        self._interruption: str | None = None  # why the last attempts have failed
+        self._has_warned = False
 
-    async def report() -> None:
+    @asynccontextmanager
+    async def reporting(self) -> AsyncIterator[None]:
+        """Report the lag periodically during the ``with`` block, and once more at its end."""
+        meter = LagMeter(self._source)
+
+        async def report_periodically() -> None:
+            while True:
+                await self._report(meter)
+                await asyncio.sleep(limits.LAG_REPORT_S)
+                self._interruption = None  # this attempt has lasted
+
+        await self._delete_outdated_reports()
+        task = asyncio.create_task(report_periodically())
         try:
-            lag = await meter.measure(marker(), target)
-            lag.failed_files = count_skipped_files(failures())
-            for cluster in filter(None, (target, source)):
-                await report_lag(cluster, marker().source, name, lag)
+            yield
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        self._interruption = None
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._report(meter), limits.LAG_REPORT_S)
+
+    async def report_interruption(self, error: RaftfsError) -> None:
+        self._interruption = error.detail[: limits.FAILURE_REASON_CHARACTERS_MAX]
+        await self._send_if_possible(None, self._interruption)
+
+    async def report_divergence(self) -> None:
+        await self._send_if_possible(Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
+
+    def _destinations(self) -> list[tuple[AsyncClient, str]]:
+        """Return each cluster that gets reports, with the target's name there."""
+        target = self._target
+        found = [] if target.cluster is None else [(target.cluster, target.name)]
+        return [*found, (self._source, report_name(target.name, target.identity))]
+
+    async def _delete_outdated_reports(self) -> None:
+        """A report about an earlier source, or without the target's identity, would keep an alert firing forever."""
+        assert self._target.marker is not None
+        for cluster, name in self._destinations():
+            for one in (await read_status(cluster)).lags:
+                if one.target == self._target.name and (one.source, one.target) != (self._target.marker.source, name):
+                    await report_lag(cluster, one.source, one.target, None)
+
+    async def _report(self, meter: LagMeter) -> None:
+        marker = self._target.marker
+        assert marker is not None
+        try:
+            lag = await meter.measure(marker, self._target.cluster)
+            self._target.add_omissions(lag)
+            for cluster, name in self._destinations():
+                await report_lag(cluster, marker.source, name, lag)
         except RaftfsError as error:
-            log.debug("could not report the replication lag: %s", error)  # the age of the last report reveals this
+            if not self._has_warned:
+                log.warning("could not report the replication lag: %s", error)
+            self._has_warned = True
+            return
+        self._has_warned = False
+        if self._interruption is not None:  # the report has cleared it
+            await self._send_if_possible(None, self._interruption)
 
-    async def report_periodically() -> None:
-        while True:
-            await report()
-            await asyncio.sleep(limits.LAG_REPORT_S)
-
-    task = asyncio.create_task(report_periodically())
-    try:
-        yield
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-    with suppress(TimeoutError):
-        await asyncio.wait_for(report(), limits.LAG_REPORT_S)
+    async def _send_if_possible(self, lag: Lag | None, interruption: str | None = None) -> None:
+        """The cause of a failure, which is in the log too, may keep one of the clusters from getting the report."""
+        marker = self._target.marker
+        if self._target.is_promoted:
+            return
+        for cluster, name in self._destinations():
+            with suppress(RaftfsError, TimeoutError):
+                async with asyncio.timeout(limits.LAG_REPORT_S):
+                    source = (await read_status(self._source)).cluster_id if marker is None else marker.source
+                    await report_lag(cluster, source, name, lag, interruption)

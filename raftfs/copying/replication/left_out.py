@@ -1,8 +1,37 @@
 """Reports what a standby lacks apart from files. It needs only the standby, so it works when the source is lost."""
 
+from typing import Final
+
 from raftfs.copying.portable.omissions import Omission, Omissions
+from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.history.version_cursor import VersionCursor
-from raftfs.models.replication import FollowStatus, LeftOut
+from raftfs.models.replication import FollowStatus, Lag, LeftOut, Progress
+
+# The standbys of all releases store only the text of a reason.
+_ACCEPTED_REASONS: Final = (
+    "not selected",
+    "only a part of the directory is copied",
+    "the target has its own with that name",
+    "it waits for files",
+    "its directory does not exist",
+    "it is older than the files that the target had",
+    "the cluster's token with this name",
+)
+
+
+def count_missing(status: FollowStatus) -> int:
+    """Return the number of files, versions and configuration records that a standby should have, but could not get."""
+    progress = status.progress or Progress()
+    records = sum(one.count for one in progress.configuration if not one.reason.startswith(_ACCEPTED_REASONS))
+    return count_skipped_files(status.failures) + count_skipped_files(progress.missing_versions) + records
+
+
+def add_omissions(lag: Lag, status: FollowStatus) -> None:
+    """Make sure that the measured lag of a standby is zero only if nothing is missing."""
+    lag.failed_files = count_missing(status)
+    has_cursor = status.marker is not None and VersionCursor.of(status.marker) is not None
+    if not has_cursor or (status.progress is not None and status.progress.uncompared):
+        lag.revisions = max(lag.revisions, 1)
 
 
 def list_left_out(status: FollowStatus) -> Omissions:

@@ -1,7 +1,7 @@
 """The operations on a source and its standby: replication, promotion (failover), failback and switchover."""
 
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -10,7 +10,6 @@ from raftfs.client import AsyncClient
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
-from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice, snapshots
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.copying.replication.batch import normalize_roots, outermost_paths
@@ -24,20 +23,13 @@ from raftfs.copying.replication.feed import has_marker_revision
 from raftfs.copying.replication.files.contents import SourceReader
 from raftfs.copying.replication.files.step import undo_unpublished_changes
 from raftfs.copying.replication.free_space import remove_extraneous
-from raftfs.copying.replication.lag import has_caught_up, report_divergence, report_lag
-from raftfs.copying.replication.replicator import Replicator
-from raftfs.copying.replication.retry_loop import (
-    REPLICATOR_LEASE,
-    break_lease,
-    retry_until_result,
-    run_with_lease,
-    seize_lease_and_run,
-)
+from raftfs.copying.replication.lag import report_lag, report_name
+from raftfs.copying.replication.replicator import StandbyReplicator
+from raftfs.copying.replication.retry_loop import REPLICATOR_LEASE, retry, seize_lease_and_run
 from raftfs.copying.replication.source_check import is_marker_source, is_restored_copy
 from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import (
     Conflict,
-    Diverged,
     Forbidden,
     InvalidRequest,
     NotFound,
@@ -46,7 +38,7 @@ from raftfs.errors import (
     StorageFull,
     TooLarge,
 )
-from raftfs.models.replication import Marker
+from raftfs.models.replication import IDENTITY_SEPARATOR, Marker
 
 log = logging.getLogger(__name__)
 
@@ -76,7 +68,8 @@ async def follow(
       "shares" and "tokens" to replicate as well, or "all". None keeps the previous choice; a new standby gets all.
       ``without``: replicate all of them except these.
     - ``compare``: start by comparing the trees, accepting that the source has lost changes.
-    - ``once``: return when the target has caught up with the source's current revision.
+    - ``once``: return when the target has caught up with the source's current revision, or raise an error that has
+      persisted for 30 seconds. ``count_missing`` then tells whether the standby is complete.
     - ``change_paths``: replace the replicated paths. Files at dropped paths remain and become writable.
     - ``reseed``: replace the target's files, wherever they came from. A snapshot preserves them.
     - ``delete_before``: apply the source's deletions first, to free space on a full target.
@@ -89,96 +82,21 @@ async def follow(
     if compare + change_paths + reseed + delete_before > 1:
         raise InvalidRequest("choose only one of compare, change_paths, reseed and delete_before")
     chosen, reader = normalize_roots(tops), SourceReader(source, BandwidthLimiter(rates), jobs)
-    standby = await retry_until_result(lambda: Standby.load(target))
-    await retry_until_result(lambda: _require_admin(target))
+    standby = await retry(lambda: Standby.load(target), is_limited=once)
+    await retry(lambda: _require_admin(target), is_limited=once)
     if secret := sorted({"bindings", "personal-keys", "shares", "tokens"}.intersection(extras or ())):
-        await retry_until_result(lambda: _require_admin(source, f"replicate {' and '.join(secret)}"))
-    replicator = Replicator(reader, standby, chosen, requested, accepts_loss=compare)
-    enrollment = replicator.enrollment
-    try:
-        if reseed or (_is_promoted(standby) and await enrollment.can_reinitialize_standby()):
-            await _reload_and_run_under_lease(standby, lambda: enrollment.reseed(requested))
-        elif _is_promoted(standby) and (change_paths or delete_before):
-            raise advice.target_promoted_error(enrollment.request)
-        elif change_paths or delete_before:
-            await _reload_and_run_under_lease(
-                standby, enrollment.change_replicated_paths if change_paths else replicator.apply_deletions_first
-            )
-        return await (_catch_up(source, standby, replicator) if once else _run_until_promoted(standby, replicator))
-    except Diverged:
-        await report_divergence(source, target, standby.status.cluster_id, standby.marker)
-        raise
+        await retry(lambda: _require_admin(source, f"replicate {' and '.join(secret)}"), is_limited=once)
+    replicator = StandbyReplicator(reader, standby, chosen, requested, accepts_loss=compare)
+    first = None
+    if change_paths:
+        first = replicator.enrollment.change_replicated_paths
+    elif delete_before:
+        first = replicator.apply_deletions_first
+    await replicator.follow(once=once, reseed=reseed, first=first)
+    return standby.marker
 
 
-async def _reload_and_run_under_lease(standby: Standby, work: Callable[[], Awaitable[None]]) -> None:
-    """Take the replicator lease, reload the marker that the previous replicator left, and run ``work``."""
-
-    async def reload_and_work() -> None:
-        await standby.reload()
-        await work()
-
-    await seize_lease_and_run(standby.client, REPLICATOR_LEASE, reload_and_work)
-
-
-async def _run_until_promoted(standby: Standby, replicator: Replicator) -> Marker:
-    async def attempt() -> Marker | None:
-        await standby.reload()
-        if _is_promoted(standby):
-            log.info("%s", advice.target_promoted_error(replicator.enrollment.request).detail)
-            return standby.marker
-        if replicator.accepts_loss:  # otherwise it would wait forever for a replicator that does not compare
-            await break_lease(standby.client, REPLICATOR_LEASE)
-        result = await run_with_lease(standby.client, REPLICATOR_LEASE, lambda _: replicator.run())
-        return standby.marker if result else None
-
-    return await retry_until_result(attempt)
-
-
-async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicator) -> Marker:
-    """Return once this replicator or another one has brought the standby to the source's current revision."""
-    target, until = standby.client, None
-
-    async def attempt() -> Marker | None:
-        nonlocal until
-        await standby.reload()
-        is_returning = standby.status.marker is not None and standby.marker.is_returning
-        if is_returning and not await run_with_lease(
-            target, REPLICATOR_LEASE, lambda _: replicator.merge_if_failing_back()
-        ):
-            return None
-        if until is None:  # read after the merge, whose files must be replicated back
-            until = await source.revision()
-        if replicator.accepts_loss:
-            await break_lease(target, REPLICATOR_LEASE)
-        if _is_promoted(standby) or await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until)):
-            if _is_promoted(standby) and not await _is_caught_up_and_unmodified(source, standby, replicator, until):
-                raise advice.target_promoted_error(replicator.enrollment.request)
-            return standby.marker
-        if replicator.accepts_loss or standby.status.marker is None:
-            return None
-        if not await has_caught_up(source, await replicator.enrollment.verify(), until):
-            return None
-        # The marker does not show when the other replicator has copied the versions, snapshots and configuration.
-        await break_lease(target, REPLICATOR_LEASE)
-        result = await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until))
-        return standby.marker if result else None
-
-    return await retry_until_result(attempt)
-
-
-async def _is_caught_up_and_unmodified(
-    source: AsyncClient, standby: Standby, replicator: Replicator, until: StoreRevision
-) -> bool:
-    """Return True if a promoted standby has reached revision ``until`` and has not been modified since."""
-    if standby.status.newest != standby.status.shown:
-        return False
-    try:
-        return await has_caught_up(source, await replicator.enrollment.verify(), until)
-    except Conflict:
-        return False
-
-
-async def _require_admin(cluster: AsyncClient, purpose: str = "change the replication state") -> bool:
+async def _require_admin(cluster: AsyncClient, purpose: str = "change the replication state") -> None:
     """Raise Forbidden up front, rather than on the first change, if the client is no administrator."""
     me = await cluster.auth.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
@@ -186,11 +104,6 @@ async def _require_admin(cluster: AsyncClient, purpose: str = "change the replic
             f"cannot {purpose}: "
             f"this requires the permission admin:/ at {cluster.options.endpoints[0]}, which {me.name} does not have"
         )
-    return True
-
-
-def _is_promoted(standby: Standby) -> bool:
-    return standby.status.marker is not None and standby.marker.is_promoted
 
 
 async def promote(target: AsyncClient) -> Marker:
@@ -199,8 +112,10 @@ async def promote(target: AsyncClient) -> Marker:
     undone, and preserved in a snapshot. Raises NotFound if the cluster was never a standby."""
     standby = await Standby.load(target)
     while standby.marker and standby.status.is_read_only:
-        with suppress(PreconditionFailed):  # a replicator changed the marker first
+        try:
             await _attempt_promotion(standby)
+        except PreconditionFailed as error:
+            log.info("repeating the promotion, because a replicator has changed the target: %s", error)
         await standby.reload()
     if failures := standby.status.failures:
         log.warning(
@@ -248,8 +163,11 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
         if snapshot.name == snapshots.role_snapshot_name("promoted", snapshot.revision):
             with suppress(SnapshotNotFound):
                 await target.snapshots.delete(snapshot.name)
-    for each in filter(None, (target, source)):
-        await report_lag(each, marker.source, standby.status.cluster_id, None)
+    name = standby.status.cluster_id
+    await report_lag(target, marker.source, name, None)
+    if source is not None:
+        for one in {name, report_name(name, standby.status.identity)}:
+            await report_lag(source, marker.source, one, None)
     return marker
 
 
@@ -290,7 +208,7 @@ async def fail_back(
     if not _is_standby(standby):
         await _demote(promoted, standby, choice)
     elif choice != read_choice(standby.status):
-        await _reload_and_run_under_lease(standby, lambda: _change_choice(standby, choice))
+        await seize_lease_and_run(target, REPLICATOR_LEASE, lambda: _change_choice(standby, choice))
     return standby.marker.paths
 
 
@@ -335,6 +253,7 @@ def _complete_choice(old: Standby, named: list[str], *, auto_merge: bool) -> Cho
 
 
 async def _change_choice(old: Standby, choice: Choice) -> None:
+    await old.reload()
     if not old.marker.is_returning:
         raise Conflict("the failback has just ended with its earlier options: repeat this command")
     await old.commit(old.marker, progress=with_record(old.progress, choice))
@@ -414,21 +333,19 @@ async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _
         raise advice.files_skipped_error(advice.FollowArgs.from_clients(source, target, roots), standby.status.failures)
     await _demote_old_source(standby, old, force=True)  # the replicator has just verified the source
     reader = SourceReader(source, BandwidthLimiter(()), jobs)
-    replicator = Replicator(reader, standby, roots, ExtrasRequest(), accepts_loss=False)
-
-    async def finish() -> None:
-        await replicator.run(await source.revision())
-
-    await _reload_and_run_under_lease(standby, finish)
+    await StandbyReplicator(reader, standby, roots, ExtrasRequest(), accepts_loss=False).finish()
     return await promote(target)
 
 
 async def forget_target(source: AsyncClient, name: str) -> None:
-    """Delete the source's lag report for a target that no longer replicates. Raises NotFound."""
+    """Delete the source's lag report for a target that no longer replicates. The ``name`` needs the target's identity
+    only if several have that name. Raises NotFound."""
     status = (await Standby.load(source)).status
     names = [report.target for report in status.lags if report.source == status.cluster_id]
-    if name not in names:
+    found = [name] if name in names else [one for one in names if one.rpartition(IDENTITY_SEPARATOR)[0] == name]
+    if len(found) != 1:
         raise NotFound(
-            f"{status.cluster_id} has no replication target named {name}; its targets are: {', '.join(names) or 'none'}"
+            f"{name} does not identify one replication target of {status.cluster_id}; its targets are: "
+            f"{', '.join(names) or 'none'}"
         )
-    await report_lag(source, status.cluster_id, name, None)
+    await report_lag(source, status.cluster_id, found[0], None)

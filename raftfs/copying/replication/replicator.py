@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Final
 
 from raftfs import limits
+from raftfs.client.api.leases import HeldLease
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
@@ -15,21 +16,21 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication import advice, feed, free_space, snapshots
 from raftfs.copying.replication.batch import outermost_paths, replicated_changes, split_into_batches
 from raftfs.copying.replication.configuration import WAITS_FOR_FILES, ConfigurationReplicator, list_buckets_without_acls
-from raftfs.copying.replication.enrollment import StandbyReplicationSetup
 from raftfs.copying.replication.extras import ExtrasRequest
 from raftfs.copying.replication.failback.procedure import Failback
 from raftfs.copying.replication.failback.record import read_choice, with_record
 from raftfs.copying.replication.failback.report import FailbackReport
 from raftfs.copying.replication.failback.selection import Selection
-from raftfs.copying.replication.failures import SkippedFileRetrySchedule
 from raftfs.copying.replication.files import replay
 from raftfs.copying.replication.files.contents import SourceReader
 from raftfs.copying.replication.files.gap_replay import GapReplay
 from raftfs.copying.replication.files.step import undo_unpublished_changes
 from raftfs.copying.replication.history.versions import VersionReplicator
-from raftfs.copying.replication.lag import periodic_lag_reports, report_lag
 from raftfs.copying.replication.left_out import to_left_out
 from raftfs.copying.replication.lock_matching import ObjectLockMatcher
+from raftfs.copying.replication.loop import Replicator
+from raftfs.copying.replication.retry_loop import run_with_lease
+from raftfs.copying.replication.standby_enrollment import StandbyEnrollment
 from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import (
     Conflict,
@@ -38,21 +39,18 @@ from raftfs.errors import (
     Pruned,
     StorageFull,
     TooLarge,
-    Unavailable,
     UpgradeUnfinished,
     UploadNotFound,
 )
 from raftfs.models import SnapshotEntry, WatchEvent
-from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 
 _IDLE_SAVE_INTERVAL_S: Final = 60.0  # advance the marker even if only other paths change, or it gets too old
 
 
-class Replicator:
-    """Replicates the paths ``roots`` and the ``extras`` to a standby, under the caller's lease. With
-    ``accepts_loss``, it first compares the trees, even if the source has lost replicated changes."""
+class StandbyReplicator(Replicator[StandbyEnrollment]):
+    """Replicates the paths ``roots`` and the ``extras`` to a standby."""
 
     def __init__(
         self,
@@ -63,62 +61,56 @@ class Replicator:
         *,
         accepts_loss: bool,
     ) -> None:
-        self._reader = reader
+        super().__init__(reader, StandbyEnrollment(reader.source, target, roots, extras), accepts_loss=accepts_loss)
         self._target = target
         self._roots = list(roots)
         self._requested_extras = extras
-        self.accepts_loss = accepts_loss
         self._must_compare = accepts_loss  # the trees may differ in ways that the source's events do not explain
         self._snapshots = snapshots.SnapshotReplicator(reader, target)
         self._configuration = ConfigurationReplicator(reader.source, target)
         self._versions = VersionReplicator(reader, target)
         self._lock_matcher = ObjectLockMatcher(reader, target)
         self._logged: set[tuple[str, str]] = set()  # the kinds and reasons of omissions
-        self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
-        self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
         # The source revision at which ``_free_standby_space`` last ran.
         self._freed_at_revision: StoreRevision | None = None
 
-    async def run(self, until: StoreRevision | None = None) -> None:
-        """Replicate until promotion or source revision ``until``. Raises Conflict if the standby is unsuitable."""
-        if await self._try_prepare_standby():
-            try:
-                await self._catch_up_and_stream_changes(until)
-            except StorageFull as error:
-                self._is_full = True
-                raise advice.target_full_error(self.enrollment.request, error) from None
-            except Diverged:
-                await self.enrollment.verify()
-                raise Unavailable(
-                    "the source was rolled back, but the target had not replicated any of the lost changes"
-                ) from None
+    def _progress(self) -> object:
+        marker = self._target.status.marker
+        return marker and marker.revision, self._target.status.newest
 
-    async def merge_if_failing_back(self) -> None:
-        """Run only the merge phase of a failback, which creates new revisions on the source."""
-        if await self._try_prepare_standby() and self._target.marker.is_returning:
+    async def _choose_final_revision(self) -> StoreRevision:
+        """The merge of a failback creates revisions on the source, which must be replicated back."""
+        if self.enrollment.marker is not None and self.enrollment.marker.is_returning:
+            await run_with_lease(
+                *self.enrollment.lease, lambda _: self._merge_if_failing_back(), seize=self._takes_over
+            )
+        return await super()._choose_final_revision()
+
+    async def _replicate(self, lease: HeldLease, until: StoreRevision | None) -> None:
+        try:
+            await self._catch_up_and_stream_changes(until)
+        except StorageFull as error:
+            self._is_full = True
+            raise advice.target_full_error(self.enrollment.request, error) from None
+
+    async def _merge_if_failing_back(self) -> None:
+        await self._enroll()
+        if self._target.marker.is_returning:
             await self._run_failback()
 
     async def apply_deletions_first(self) -> None:
         """Apply the source's deletions now, ahead of the writes that preceded them."""
         reader = self._reader
         target = self._target
-        await self.merge_if_failing_back()
+        await self._merge_if_failing_back()
         if target.status.is_hidden and not target.marker.is_promoted:
             await undo_unpublished_changes(target, target.marker)
         if not target.marker.is_promoted:
             async with pinned_revision(reader.source) as goal:
                 await free_space.apply_deletions_first(RemoteTree(reader.source, goal), target)
 
-    async def _try_prepare_standby(self) -> bool:
-        await self._target.reload()
-        if self._target.status.marker is not None and self._target.marker.is_promoted:
-            return False
-        await self.enrollment.create_or_verify_marker(self._requested_extras, accepts_loss=self.accepts_loss)
-        return True
-
     async def _catch_up_and_stream_changes(self, until: StoreRevision | None) -> None:
-        reader = self._reader
         target = self._target
         if target.marker.is_returning:
             await self._run_failback()
@@ -126,15 +118,11 @@ class Replicator:
         extras = self._requested_extras.resolve(copied.extras)
         if extras != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
-        name = target.status.cluster_id
-        for report in target.status.lags:  # a report about an earlier source would keep an alert firing forever
-            if report.target == name and report.source != target.marker.source:
-                await report_lag(target.client, report.source, name, None)
-        async with periodic_lag_reports(reader.source, target.client, name, lambda: target.marker, self._list_failures):
+        async with self._reporter.reporting():
             await self._configuration.replicate(target.marker.revision)
             await self._report_omissions()
             await self._configuration.remove_outdated_defaults()
-            if self._is_full and not self.accepts_loss:
+            if self._is_full and not self._accepts_loss:
                 await self._free_standby_space()
                 if not target.status.is_hidden:
                     await self._advance_with(self._skip_intermediate_versions)
@@ -153,9 +141,6 @@ class Replicator:
                     raise
                 except replay.TREE_MISMATCH_ERRORS as error:
                     self._request_comparison(error)
-
-    def _list_failures(self) -> list[FailedPath]:
-        return [*(self._target.status.failures or ()), *self._target.progress.missing_versions]
 
     async def _complete_files_of_earlier_release(self) -> None:
         """Give the files the IDs and ETags that a replicator of an earlier release could not copy."""
@@ -243,7 +228,7 @@ class Replicator:
         reader = self._reader
         target = self._target
         marker = target.marker
-        if not self.accepts_loss and marker.revision is not None:
+        if not self._accepts_loss and marker.revision is not None:
             await feed.require_revision_in_history(reader.source, marker.revision, marker.time_ms, marker.timeline)
         # The interrupted update may need a since-deleted file that does not fit, or a revision lost in a rollback.
         may_resume = not self._must_compare and not self._is_full
@@ -255,14 +240,14 @@ class Replicator:
             await self._advance_with(self._skip_pruned_versions)
             if target.marker.goal is None and not self._must_compare:
                 return
-        if self.accepts_loss and marker.version_cursor is not None:  # it may point into the lost changes
+        if self._accepts_loss and marker.version_cursor is not None:  # it may point into the lost changes
             await target.commit(target.copy_marker_with(version_cursor=None))
         while True:
             listed = await self._snapshots.list_selected()
             goal = self._first_pending_snapshot_revision(listed)
             await self._configuration.remove_outdated_defaults()
             await self._compare_trees(goal)
-            self.accepts_loss = False
+            self._accepts_loss = False
             self._must_compare = False
             self._retries.restart_backoff_timer()
             await self._snapshots.replicate(listed, target.marker.revision or StoreRevision(0))
@@ -279,7 +264,7 @@ class Replicator:
             target.private_buckets = await list_buckets_without_acls(self._reader.source)
         try:
             await replay.update_standby_by_full_diff(
-                self._reader, target, goal, accepts_loss=self.accepts_loss, before_writing=self._replicate_revocations
+                self._reader, target, goal, accepts_loss=self._accepts_loss, before_writing=self._replicate_revocations
             )
         finally:
             target.private_buckets = set()

@@ -6,6 +6,7 @@ The source must then have the marker's event with the same timestamp, or a file 
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import Final
 
 from raftfs.client import AsyncClient
@@ -13,7 +14,7 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.copying.replication import advice, feed
-from raftfs.copying.replication.target import read_status
+from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import Diverged, NotADirectory, Pruned
 from raftfs.models.replication import FollowStatus, Marker
 
@@ -66,6 +67,14 @@ async def verify_source(
             raise advice.source_lost_changes_error(request, marker)
         completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
     return completed
+
+
+def make_file_origin_check(target: Standby) -> OriginCheck | None:
+    """Return a function that checks whether the standby's files came from a given source. Return None while the
+    standby's own files are not yet replaced by the source's."""
+    marker = target.marker
+    is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
+    return None if is_own else partial(is_empty_or_from_source, target.newest_tree, marker.paths)
 
 
 async def walk_files(tree: RemoteTree, roots: Sequence[str]) -> AsyncGenerator[TreeEntry]:

@@ -91,9 +91,11 @@ class Lag(_ReplicationRecord, frozen=True):
 
 
 class LagReport(_ReplicationRecord, frozen=True):
-    """A replicator's latest lag report, with the state's time at which it arrived."""
+    """A replicator's latest lag report, with the state's time at which it arrived. ``interruption``: why its
+    attempts have failed since then."""
 
     source: str
     target: str
     lag: Lag
     time_ms: int
+    interruption: str | None = None

@@ -274,6 +274,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE directory_gone ADD COLUMN path TEXT",
     ),
     11: (
+        # Why the replicator keeps failing, or NULL.
+        "ALTER TABLE lag ADD COLUMN interruption TEXT",
         # The temporary key that created a link, whose owner is that key's parent; see ``access.link_endings``.
         "ALTER TABLE share ADD COLUMN temporary_key INTEGER",
         # See ``tables.lasting_changes``.

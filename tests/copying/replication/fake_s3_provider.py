@@ -15,7 +15,14 @@ from xml.sax.saxutils import escape
 from raftfs.copying.replication.bucket import Bucket
 
 MARKER = ".raftfs-follow.json"
-_STORED_HEADER_PREFIXES = ("x-amz-meta-", "content-type", "cache-control", "x-amz-tagging")
+_STORED_HEADER_PREFIXES = (
+    "x-amz-meta-",
+    "content-type",
+    "content-disposition",
+    "cache-control",
+    "expires",
+    "x-amz-tagging",
+)
 
 
 class S3Request(NamedTuple):

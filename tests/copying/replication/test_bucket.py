@@ -96,12 +96,16 @@ async def test_next_replicator_resumes_a_multipart_upload(source, target):
 
 
 async def test_unusual_names_and_metadata_are_replicated_or_reported_as_skipped(source, target):
-    odd = {"Plain": "ü  x", "s3:tags": "a=b", "ok": "as it is", "empty": ""}
+    odd = {"Plain": "ü  x", "s3:tags": "a=b", "under_score": "as  it is", "empty": ""}
     await source.write("/a b+c%20/ü?#&.txt", b"x", metadata=odd, content_type="text/plain", parents=True)
     await source.write(long := "/" + "/".join(["n" * 250] * 5), b"x", parents=True)
     await source.write("/labelled", b"x", metadata={"label": "x" * 3000})
     assert (await catch_up(source, target)).left_out.keys() == {long, "/labelled"}
     _, kind, metadata, data = (await read_objects(target))["/a b+c%20/ü?#&.txt"]
+    assert (await target.call("get_object_tagging", Key="copy/a b+c%20/ü?#&.txt"))["TagSet"] == [
+        {"Key": "a", "Value": "b"}
+    ]
+    del odd["s3:tags"]
     assert (kind, data, json.loads(metadata.pop("raftfs-metadata")) | metadata) == ("text/plain", b"x", odd)
     await source.set_metadata("/labelled", {"label": None})
     await source.remove("/" + "n" * 250, recursive=True)

@@ -7,7 +7,7 @@ from raftfs.client import AsyncClient
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.replication import read_status
+from raftfs.copying.replication import count_missing, read_status
 from raftfs.copying.replication.extras import EXTRAS, ExtrasRequest
 from raftfs.copying.replication.target import Standby
 from tests.copying.replication.standby_checker import catch_up, left_out
@@ -82,6 +82,7 @@ async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
     secrets = {"credential": 1, "share link": 1}
     others = {"quota": 1, "cluster setting": 2, "public share": 1, "scheduled snapshot": 1}
     assert await left_out(target) == secrets | others
+    assert count_missing(await read_status(target)) == 0
 
     async with AsyncClient(
         source.options.endpoints, token=await source.admin.tokens.create("r", ["reader:/"])
@@ -90,6 +91,7 @@ async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
         with pytest.raises(errors.Forbidden, match="cannot replicate tokens"):
             await catch_up((reader, target), extras=["tokens"])
     assert await left_out(target) == {"credential": 2, "share link": 1, "cluster setting": 1}
+    assert [one.lag.failed_files for one in (await read_status(source)).lags] == [3]
 
 
 async def test_a_complete_standby_delays_settings_that_weaken_its_history(sites):
@@ -107,3 +109,34 @@ async def test_a_complete_standby_delays_settings_that_weaken_its_history(sites)
     await catch_up(sites)
     assert (await target.admin.cluster.settings()).history_age_s == 0
     assert (await read_status(target)).progress.delayed_settings == {}
+
+
+async def test_shares_and_links_end_and_stay_as_they_do_at_the_source(clusters):
+    source = await clusters.new("a", "/kept/f", "/deleted/f", "/reused/f", "/moved/f", auth=True)
+    target = await clusters.new("b", auth=True)
+    sites = source, target
+    empty = await source.revision()
+    await source.write("/later", b"")
+    await source.shares.create("/later")
+    secret = await source.admin.tokens.create("alice", ["writer:/"])
+    async with AsyncClient(source.options.endpoints, token=secret) as alice:
+        for name in ("kept", "deleted", "reused", "moved"):
+            await alice.shares.create(f"/{name}/f")
+            await source.shares.create(f"/{name}", public=True)
+    await catch_up(sites)
+    assert await target.shares.list() == await source.shares.list()
+
+    await source.remove("/deleted", recursive=True)
+    await source.remove("/reused", recursive=True)
+    await source.write("/reused/f", b"private", parents=True)
+    await source.rename("/moved", "/elsewhere")
+    await source.admin.tokens.rotate("alice")
+    await source.snapshots.create("past", revision=empty)  # the standby removes /later for a moment
+    await catch_up(sites)
+    assert sorted(one.path for one in await target.shares.list()) == ["/kept", "/kept/f", "/later"]
+    assert await target.shares.list() == await source.shares.list()
+
+    await source.admin.tokens.revoke("alice")
+    await catch_up(sites)
+    assert sorted(one.path for one in await target.shares.list()) == ["/kept", "/later"]
+    assert await left_out(target) == {}

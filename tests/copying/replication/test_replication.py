@@ -167,8 +167,9 @@ async def test_both_clusters_export_the_lag_as_metrics(sites):
             await wait_for_status(site, lambda status: any(report.lag.bytes for report in status.lags))
             async with session.get(f"{site.options.endpoints[0]}/metrics") as response:
                 found = dict(line.rsplit(" ", 1) for line in (await response.text()).splitlines() if line[0] != "#")
-            assert float(found['raftfs_follow_lag_bytes{source="a",target="b"}']) == 2 * CHUNK
-            assert float(found['raftfs_follow_lag_revisions{source="a",target="b"}']) == 1
+            name = "b" if site is target else f"b#{(await read_status(target)).identity[:8]}"
+            assert float(found[f'raftfs_follow_lag_bytes{{source="a",target="{name}"}}']) == 2 * CHUNK
+            assert float(found[f'raftfs_follow_lag_revisions{{source="a",target="{name}"}}']) == 1
             assert float(found["raftfs_follow_read_only"]) == is_read_only
         stuck.cancel()
     await catch_up(sites)

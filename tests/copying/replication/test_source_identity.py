@@ -1,6 +1,7 @@
 """A standby replicates only from the cluster and the timeline that its marker names."""
 
 import asyncio
+import re
 
 import aiohttp
 import pytest
@@ -105,7 +106,8 @@ async def test_divergence_shows_in_reports_metrics_and_doctor_until_it_is_resolv
 
     async def divergence_indicators(site) -> tuple[bool, bool, bool]:
         async with aiohttp.ClientSession() as session, session.get(f"{site.options.endpoints[0]}/metrics") as response:
-            has_metric = 'raftfs_follow_diverged{source="a",target="b"} 1.0' in await response.text()
+            pattern = r'raftfs_follow_diverged\{source="a",target="b(#\w+)?"\} 1\.0'
+            has_metric = re.search(pattern, await response.text()) is not None
         has_finding = any(one.about == "replication" for one in (await diagnose(site)).findings)
         return (await read_status(site)).lags[0].lag.is_diverged, has_metric, has_finding
 

@@ -66,6 +66,40 @@ async def test_replication_uses_multipart_and_server_side_copies_and_repairs_dif
     assert (await target.head("copy/e/large"))["ETag"] == intact
 
 
+async def test_headers_and_tags_are_stored_in_the_form_of_s3(source, target):
+    headers = {
+        "s3:content-encoding": "gzip",
+        "s3:content-disposition": 'attachment; filename="a  b"',
+        "s3:expires": "Wed, 21 Oct 2037 07:28:00 GMT",
+        "user_key": "value",
+    }
+    await source.write("/page", bytes(70_000), metadata=headers | {"s3:tags": "a=b+c"})
+    for tags in ([{"Key": "a", "Value": "b c"}], []):
+        assert (await catch_up(source, target)).left_out == {}
+        head = await target.head("copy/page")
+        found = [
+            head["ContentEncoding"],
+            head["ContentDisposition"],
+            head["ExpiresString"],
+            head["Metadata"]["user_key"],
+        ]
+        assert found == list(headers.values())
+        assert (await target.call("get_object_tagging", Key="copy/page"))["TagSet"] == tags
+        await source.set_metadata("/page", {"s3:tags": None})
+
+
+async def test_the_marker_keeps_one_old_version(source, server):
+    s3 = boto3.client("s3", **server)
+    s3.create_bucket(Bucket="versioned")
+    s3.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+    with Bucket("s3://versioned", **server) as bucket:
+        for number in range(3):
+            await source.write("/.raftfs-follow.json.other", bytes([number]))
+            await catch_up(source, bucket)
+    keys = [one["Key"] for one in s3.list_object_versions(Bucket="versioned")["Versions"]]
+    assert keys == [".raftfs-follow.json"] * 2 + [".raftfs-follow.json.other"] * 3
+
+
 async def test_unusual_names_log_rotation_and_type_changes_are_replicated(source, target):
     names = ["a b+c%20", "ü?#&=;", "'\"<>", " space ", "dot.", "~*:|", "😀"]
     for number, name in enumerate(names):

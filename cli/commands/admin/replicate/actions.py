@@ -67,8 +67,10 @@ async def _run_action(
     if target.url.lower().startswith("s3://"):
         require_bucket_support(action, target, options, has_source=has_source)
         return await run_bucket_replication_action(
-            client, target.url, target.credentials.ca, action, paths, how, has_source=has_source
+            client, target, options.encryption, action, paths, how, has_source=has_source
         )
+    if options.encryption:
+        raise typer.BadParameter("--to-encryption applies only to a bucket")
     standby = _create_target_client(client, target.url, **target.credentials._asdict())
     async with standby:
         return await SourceAndStandby(client, standby, has_source).run(action, paths, how, options)
@@ -111,7 +113,7 @@ async def _forget_target_and_print_lags(source: AsyncClient, forget: str | None)
         await forget_target(source, forget)
     status = await read_status(source)
     lines = [
-        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: {describe_lag_report(one.lag)}"
+        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: {describe_lag_report(one)}"
         for one in status.lags
     ]
     output.result({"lags": status.lags}, *lines or [f"no replicator is reporting to the cluster {status.cluster_id}"])

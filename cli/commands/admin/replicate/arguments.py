@@ -47,7 +47,7 @@ Rates = Annotated[
 Jobs = Annotated[
     int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers.")
 ]
-Once = Annotated[bool, flag_option("--once", "Exit once the target has caught up with the source.")]
+Once = Annotated[bool, flag_option("--once", "Exit once the target has caught up, or an error has lasted 30 s.")]
 Compare = Annotated[
     bool, flag_option("--compare", "Compare all files first, for example after a recovery of the source.")
 ]
@@ -66,6 +66,12 @@ Extras = Annotated[
 ]
 Without = Annotated[
     list[str] | None, text_option(metavar="KIND", help="Replicate every kind that --with lists, except these.")
+]
+Encryption = Annotated[
+    str | None,
+    text_option(
+        "--to-encryption", metavar="KIND", help="Server-side encryption to request: AES256, aws:kms or aws:kms=KEY."
+    ),
 ]
 
 
@@ -130,4 +136,5 @@ class Options:
     merge: list[str] | None = None
     auto_merge: bool = True
     dry_run: bool = False
+    encryption: str | None = None
     retired_target: str | None = None

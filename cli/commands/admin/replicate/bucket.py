@@ -1,17 +1,22 @@
 """The actions whose target is an S3 bucket."""
 
-from contextlib import suppress
 from typing import Any
 
 import typer
 
-from raftfs.errors import NotFound
 from raftfs_cli.commands.admin.replicate.arguments import Action, Options, TargetConnection
-from raftfs_cli.commands.admin.replicate.reports import describe_lag, show_standby_state
+from raftfs_cli.commands.admin.replicate.reports import describe_interruption, describe_lag, show_standby_state
 from raftfs_cli.terminal import exit_codes
 lazy from raftfs.client import AsyncClient
-lazy from raftfs.copying.replication import forget_target, measure_lag
-lazy from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
+lazy from raftfs.copying.replication import read_status
+lazy from raftfs.copying.replication.bucket import (
+    Bucket,
+    follow_to_bucket,
+    measure_bucket_lag,
+    promote_bucket,
+    read_record,
+)
+lazy from raftfs.copying.replication.lag import report_lag, report_name
 
 
 def require_bucket_support(action: Action, target: TargetConnection, options: Options, *, has_source: bool) -> None:
@@ -31,8 +36,8 @@ def require_bucket_support(action: Action, target: TargetConnection, options: Op
 
 async def run_bucket_replication_action(
     source: AsyncClient,
-    url: str,
-    ca: str | None,
+    target: TargetConnection,
+    encryption: str | None,
     action: Action,
     paths: list[str],
     how: dict[str, Any],
@@ -40,23 +45,23 @@ async def run_bucket_replication_action(
     has_source: bool,
 ) -> None:
     del how["extras"], how["without"], how["delete_before"]
+    assert target.url is not None
     lag = None
-    with Bucket(url, ca=ca) as bucket:
+    lines = []
+    with Bucket(target.url, ca=target.credentials.ca, encryption=encryption) as bucket:
         if action in ("promote", "stop"):
             record = await promote_bucket(bucket)
             if has_source:
-                with suppress(NotFound):
-                    await forget_target(source, bucket.url)
+                await report_lag(source, record.marker.source, report_name(bucket.url, record.identity), None)
         elif action == "run":
             record = await follow_to_bucket(source, bucket, paths, **how)
         else:
             record = await read_record(bucket)
             if has_source:
-                lag = await measure_lag(source, await verify_bucket(source, bucket, record.marker))
-    failures, lines = record.failures().entries, []
-    if lag is not None:
-        lag.failed_files = sum(one.files for one in failures)
-        lines = [f"replication lag: {describe_lag(lag)}"]
-    show_standby_state(record.marker, failures, *lines, lag=lag)
+                lag = await measure_bucket_lag(source, bucket, record)
+                reports = {one.target: one for one in (await read_status(source)).lags}
+                report = reports.get(report_name(bucket.url, record.identity))
+                lines = [f"replication lag: {describe_lag(lag)}", *describe_interruption(report)]
+    show_standby_state(record.marker, record.failures().entries, *lines, lag=lag)
     if action == "run" and record.left_out:
         raise typer.Exit(exit_codes.FAILURE)

@@ -13,6 +13,7 @@ from raftfs_cli.commands.admin.replicate.arguments import (
     Compare,
     Credentials,
     DeleteBefore,
+    Encryption,
     Extras,
     Force,
     Jobs,
@@ -62,6 +63,7 @@ def run(
     change_paths: ChangePaths = False,
     reseed: Reseed = False,
     delete_before: DeleteBefore = False,
+    encryption: Encryption = None,
 ) -> None:
     """Copy all files to the target, and then apply each change from the source, exactly once and in order.
 
@@ -89,6 +91,7 @@ def run(
         change_paths=change_paths,
         reseed=reseed,
         delete_before=delete_before,
+        encryption=encryption,
     )
     perform_action("run", source, TargetConnection(to, credentials), options)
 
@@ -115,13 +118,14 @@ def promote_standby(
     source: RunningSource = None,
     credentials: Credentials = NO_CREDENTIALS,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    encryption: Encryption = None,
 ) -> None:
     """Promote the standby to a writable cluster.
 
     Failover: if the source is lost, specify only --to. Writes within the replication lag are missing. Switchover: with
     --from as well, the source becomes read-only first, so no writes are lost.
     """
-    perform_action("promote", source, TargetConnection(to, credentials), Options(jobs=jobs))
+    perform_action("promote", source, TargetConnection(to, credentials), Options(jobs=jobs, encryption=encryption))
 
 
 @app.command()
@@ -178,9 +182,10 @@ def stop(
     to: Target,
     source: RunningSource = None,
     credentials: Credentials = NO_CREDENTIALS,
+    encryption: Encryption = None,
 ) -> None:
     """Stop replication permanently, leaving both clusters writable. To pause it, stop the replicator's process."""
-    perform_action("stop", source, TargetConnection(to, credentials), Options())
+    perform_action("stop", source, TargetConnection(to, credentials), Options(encryption=encryption))
 
 
 @app.command("forget")

@@ -2,19 +2,26 @@
 
 from raftfs_cli.terminal import output
 lazy from raftfs.copying.replication import FailedPath, Lag, Marker
+lazy from raftfs.models.replication import LagReport
 
 
-def describe_lag_report(lag: Lag) -> str:
-    if lag.is_diverged:
+def describe_lag_report(report: LagReport) -> str:
+    if report.lag.is_diverged:
         return (
             "replication STOPPED: the source has lost changes. Run `raftfs replicate status` with --from and --to "
             "to see the next steps"
         )
-    return f"the replication lag was {describe_lag(lag)}"
+    return "; ".join([f"the replication lag was {describe_lag(report.lag)}", *describe_interruption(report)])
+
+
+def describe_interruption(report: LagReport | None) -> list[str]:
+    if report is None or report.interruption is None:
+        return []
+    return [f"replication is INTERRUPTED: {report.interruption}"]
 
 
 def describe_lag(lag: Lag) -> str:
-    failed = f"{lag.failed_files} skipped file{'s' * (lag.failed_files != 1)}" if lag.failed_files else ""
+    failed = f"{lag.failed_files} skipped item{'s' * (lag.failed_files != 1)}" if lag.failed_files else ""
     if not lag.revisions:
         return failed or "zero"
     revisions = f"{lag.revisions} revision{'s' * (lag.revisions != 1)}"

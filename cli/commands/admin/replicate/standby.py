@@ -10,7 +10,12 @@ from raftfs import limits
 from raftfs.common.wording import plural
 from raftfs.errors import NotFound
 from raftfs_cli.commands.admin.replicate.arguments import Action, Options
-from raftfs_cli.commands.admin.replicate.reports import describe_lag, describe_lag_report, show_standby_state
+from raftfs_cli.commands.admin.replicate.reports import (
+    describe_interruption,
+    describe_lag,
+    describe_lag_report,
+    show_standby_state,
+)
 from raftfs_cli.terminal import exit_codes, output
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.copying import replication as following
@@ -18,8 +23,8 @@ lazy from raftfs.copying.portable.omissions import Omission
 lazy from raftfs.copying.replication import (
     FailbackChange,
     FollowStatus,
-    Lag,
     Marker,
+    count_missing,
     list_left_out,
     measure_lag,
     preview_failback,
@@ -31,6 +36,7 @@ lazy from raftfs.copying.replication import (
 )
 lazy from raftfs.copying.replication.failback.record import require_merged
 lazy from raftfs.copying.replication.left_out import to_left_out
+lazy from raftfs.models.replication import LagReport
 
 type _Client = AsyncClient  # in a field, it would be imported with the dataclass
 
@@ -64,7 +70,7 @@ class SourceAndStandby:
         marker = await following.follow(self.source, self.target, paths, **how)
         status = await (self._show_failback(marker) if action == "failback" else self._show_state(marker))
         require_merged(status, named)
-        if how["once"] and (status.failures or (status.progress and status.progress.missing_versions)):
+        if how["once"] and count_missing(status):
             raise typer.Exit(exit_codes.FAILURE)
         return None
 
@@ -121,16 +127,17 @@ class SourceAndStandby:
         status = await read_status(self.target)
         if (marker := status.marker) is None:
             raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
-        lag, age_s = _reported_lag_and_age_s(status)
+        report = _own_report(status)
+        fields = _report_fields(report)
+        lines = []
         if self.has_source and not marker.is_promoted and not marker.is_returning:
-            lag = await measure_lag(self.source, marker, self.target)
-            lag.failed_files = sum(one.files for one in status.failures or ())
-            lines = [f"replication lag: {describe_lag(lag)}"]
-        else:
-            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {describe_lag_report(lag)}"]
-        if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
-            lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
-        await self._show_state(marker, *lines, lag=lag, report_age_s=age_s)
+            fields["lag"] = lag = await measure_lag(self.source, marker, self.target)
+            lines = [f"replication lag: {describe_lag(lag)}", *describe_interruption(report)]
+        elif report is not None:
+            lines = [f"last report, {report.age_s:.0f} s ago: {describe_lag_report(report)}"]
+        if report is not None and report.age_s > 6 * limits.LAG_REPORT_S:
+            lines.append(f"NO replicator has reached both clusters for {report.age_s:.0f} s")
+        await self._show_state(marker, *lines, **fields)
 
     async def _switch_or_fail_over(self, jobs: int) -> None:
         if self.has_source:
@@ -138,11 +145,19 @@ class SourceAndStandby:
             line = f"the cluster {marker.source} is now read-only; use `raftfs replicate failback` to make it a standby"
             await self._show_state(marker, line)
             return
-        lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
-        when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
-        lines = [] if lag is None else [f"last report, at {when}: {describe_lag_report(lag)}"]
-        await self._show_state(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
+        report = _own_report(await read_status(self.target))
+        lines = []
+        if report is not None:
+            when = output.local_time(round((time.time() - report.age_s) * 1000))
+            lines = [f"last report, at {when}: {describe_lag_report(report)}"]
+        await self._show_state(await promote(self.target), *lines, **_report_fields(report))
 
 
-def _reported_lag_and_age_s(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
-    return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
+def _own_report(status: FollowStatus) -> LagReport | None:
+    return next((one for one in status.lags if one.target == status.cluster_id), None)
+
+
+def _report_fields(report: LagReport | None) -> dict[str, object]:
+    if report is None:
+        return {"lag": None, "report_age_s": None, "interruption": None}
+    return {"lag": report.lag, "report_age_s": report.age_s, "interruption": report.interruption}

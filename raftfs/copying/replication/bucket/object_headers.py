@@ -1,8 +1,9 @@
-"""Encodes a file's type and metadata as S3 headers, in several forms, as providers limit their size and characters."""
+"""Encodes a file's type and metadata as S3 headers, with fallbacks for a provider that rejects some of them."""
 
 import json
 import re
 from collections.abc import Mapping
+from email.utils import format_datetime, parsedate_to_datetime
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -10,11 +11,11 @@ from blake3 import blake3
 
 from raftfs.client.export_pages import TreeEntry
 from raftfs.common.disk.file_attributes import MTIME, OWNERSHIP, S3_SUMS, time_text
+from raftfs.interfaces.s3.protocol.attributes import encode_header_value, encode_standard_header
 
 _DIGEST_KEY: Final = "raftfs-digest"
 _OVERFLOW_KEY: Final = "raftfs-metadata"  # holds, as JSON, the metadata that is not valid in a header
-_HEADER_NAME: Final = re.compile(r"(?!raftfs-)[a-z0-9][a-z0-9.-]*")
-_HEADER_VALUE: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
+_HEADER_NAME: Final = re.compile(r"(?!raftfs-)[a-z0-9!#$&'*+.^_`|~-]+")
 _METADATA_BYTES_MAX: Final = 2048
 _DEFAULT_CONTENT_TYPE: Final = "application/octet-stream"
 _NATIVE_ARGUMENTS: Final = {
@@ -22,10 +23,12 @@ _NATIVE_ARGUMENTS: Final = {
     "s3:content-disposition": "ContentDisposition",
     "s3:content-encoding": "ContentEncoding",
     "s3:content-language": "ContentLanguage",
+    "s3:expires": "Expires",
     "s3:tags": "Tagging",
     "s3:x-amz-website-redirect-location": "WebsiteRedirectLocation",
 }
 """Metadata key of the S3 gateway → the boto3 argument that carries its value without counting as user metadata."""
+_OFTEN_UNSUPPORTED: Final = ("s3:tags", "s3:x-amz-website-redirect-location")
 
 TOO_LARGE_REASON: Final = f"they exceed the {_METADATA_BYTES_MAX} bytes that S3 allows"
 
@@ -33,10 +36,10 @@ Headers = dict[str, Any]
 
 
 class MetadataEncodings(NamedTuple):
-    """Alternative S3 headers for a file's metadata: lossless ones, best first, and a fallback with mtime and owner."""
+    """Alternative S3 headers for a file, best first: those that have all its metadata, and those that lack some."""
 
     complete: list[Headers]
-    reduced: Headers
+    partial: list[Headers]
 
 
 def content_digest(entry: TreeEntry) -> str:
@@ -49,59 +52,72 @@ def unverified_digest(entry: TreeEntry) -> str:
     return blake3(msgspec.msgpack.encode(entry.chunks)).hexdigest(16)
 
 
-def stored_digest(head: Headers) -> str | None:
-    return _user_metadata(head).get(_DIGEST_KEY)
+def stored_digest(head: Headers) -> str:
+    return _user_metadata(head).get(_DIGEST_KEY, "").partition(".")[0]
 
 
-def build_metadata_encodings(entry: TreeEntry) -> MetadataEncodings:
+def may_have_tags(head: Headers) -> bool:
+    return "." in _user_metadata(head).get(_DIGEST_KEY, "")
+
+
+def timestamp_of(entry: TreeEntry) -> str:
+    return entry.metadata.get(MTIME) or time_text(entry.modified_ms * 10**6)
+
+
+def build_metadata_encodings(entry: TreeEntry, digest: str) -> MetadataEncodings:
     # The S3 gateway's checksums describe the parts of the upload to the source, which do not apply to this object.
     own = {name: text for name, text in entry.metadata.items() if name not in S3_SUMS}
-    dated, kind, checksum = _mtime_metadata(entry) | own, entry.content_type or "", content_digest(entry)
-    native = {name: text for name, text in own.items() if name in _NATIVE_ARGUMENTS and _HEADER_VALUE.fullmatch(text)}
-    compact = _encode_metadata_headers(
-        {name: text for name, text in own.items() if name not in native}, kind, None, is_compact=True
-    )
-    candidates = [
-        _encode_metadata_headers(dated, kind, checksum),
-        _encode_metadata_headers(dated, kind, checksum, is_type_hidden=True),
-        compact | {_NATIVE_ARGUMENTS[name]: text for name, text in native.items()},
-    ]
-    complete = [one for at, one in enumerate(candidates) if one not in candidates[:at] and _fits_size_limit(one)]
+    dated = {MTIME: timestamp_of(entry)} | own
+    kind = entry.content_type or _DEFAULT_CONTENT_TYPE
+    common = {name: text for name, text in dated.items() if name not in _OFTEN_UNSUPPORTED}
+    standard = {name: text for name, text in common.items() if name in _NATIVE_ARGUMENTS}
     essential = {name: text for name, text in dated.items() if name in (MTIME, *OWNERSHIP) and len(text) < 64}
-    return MetadataEncodings(complete, _encode_metadata_headers(essential, kind, checksum))
-
-
-def unverified_metadata_headers(entry: TreeEntry) -> Headers:
-    return _encode_metadata_headers(
-        _mtime_metadata(entry) | entry.metadata, entry.content_type or "", unverified_digest(entry)
-    )
+    complete = [_encode(dated, kind, digest), _encode(own, kind, None)]  # the second is for metadata at the size limit
+    partial = [
+        _encode(common, kind, digest),
+        _encode(essential | standard, kind, digest),
+        _encode(essential, _DEFAULT_CONTENT_TYPE, digest),
+    ]
+    forms = list[Headers]()
+    for form in complete + partial:
+        if form not in forms and _fits_size_limit(form):
+            forms.append(form)
+    return MetadataEncodings([one for one in forms if one in complete], [one for one in forms if one not in complete])
 
 
 def headers_match(head: Headers, form: Headers) -> bool:
     """Return True if an object's HEAD response has the headers in ``form``, including a digest of its contents."""
     is_equal = (head.get("ContentType"), _user_metadata(head)) == (form["ContentType"], form["Metadata"])
-    return is_equal and stored_digest(head) is not None
+    return is_equal and bool(stored_digest(head))
 
 
-def _mtime_metadata(entry: TreeEntry) -> dict[str, str]:
-    return {MTIME: time_text(entry.modified_ms * 10**6)}
-
-
-def _encode_metadata_headers(
-    given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
-) -> Headers:
-    """Encode metadata as S3 headers. ``is_compact`` allows underscores in header names, which some proxies drop."""
-    headers = {
-        name: text
-        for name, text in given.items()
-        if _HEADER_NAME.fullmatch(name.replace("_", ".") if is_compact else name) and _HEADER_VALUE.fullmatch(text)
-    }
-    others = {name: text for name, text in given.items() if name not in headers}
-    if is_type_hidden or not _HEADER_VALUE.fullmatch(kind):
-        others["content-type"], kind = kind, _DEFAULT_CONTENT_TYPE
+def _encode(given: Mapping[str, str], kind: str, digest: str | None) -> Headers:
+    native = {}
+    metadata = {}
+    others = {}
+    for name, text in given.items():
+        is_intact = text == text.strip()  # HTTP drops the spaces around a value
+        if is_intact and name in _NATIVE_ARGUMENTS and (name != "s3:expires" or _is_http_date(text)):
+            native[_NATIVE_ARGUMENTS[name]] = encode_standard_header(name.removeprefix("s3:").title(), text)
+        elif is_intact and _HEADER_NAME.fullmatch(name):
+            metadata[name] = encode_header_value(text)
+        else:
+            others[name] = text
     if others:  # spaces are escaped because a provider may collapse consecutive ones
-        headers[_OVERFLOW_KEY] = json.dumps(others, separators=(",", ":"), sort_keys=True).replace(" ", "\\u0020")
-    return {"ContentType": kind, "Metadata": headers | ({} if checksum is None else {_DIGEST_KEY: checksum})}
+        metadata[_OVERFLOW_KEY] = json.dumps(others, separators=(",", ":"), sort_keys=True).replace(" ", "\\u0020")
+    if digest is not None and native:  # HEAD shows no tags, and providers normalize the other values
+        digest += "." + blake3(json.dumps(native, sort_keys=True).encode()).hexdigest(8)
+    if digest is not None:
+        metadata[_DIGEST_KEY] = digest
+    return {"ContentType": encode_header_value(kind.strip()), "Metadata": metadata, **native}
+
+
+def _is_http_date(text: str) -> bool:
+    """boto3 can send only a valid date as ``Expires``."""
+    try:
+        return format_datetime(parsedate_to_datetime(text), usegmt=True) == text
+    except ValueError:
+        return False
 
 
 def _fits_size_limit(form: Headers) -> bool:

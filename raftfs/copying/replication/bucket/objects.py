@@ -26,6 +26,7 @@ from raftfs.copying.replication.bucket.object_headers import (
     Headers,
     content_digest,
     headers_match,
+    may_have_tags,
     stored_digest,
     unverified_digest,
 )
@@ -91,7 +92,8 @@ class ObjectWriter:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
         ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
-        key, forms = object_key_for_path(self._bucket, new.path), object_headers.build_metadata_encodings(new)
+        key = object_key_for_path(self._bucket, new.path)
+        forms = object_headers.build_metadata_encodings(new, content_digest(new))
         if unusable := await self.reason_key_is_unusable(key):
             raise provider_error(InvalidRequest, unusable)
         if is_new and old_path == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
@@ -107,25 +109,28 @@ class ObjectWriter:
         )
         if head is not None and not await self._is_existing_object_intact(version, head, verify=verify):
             head = None
-        if head and any(
-            headers_match(head, form) for form in (*forms.complete, object_headers.unverified_metadata_headers(new))
-        ):
+        earlier = object_headers.build_metadata_encodings(new, unverified_digest(new))
+        if head and any(headers_match(head, form) for form in (*forms.complete, *earlier.complete)):
             return None
         origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
         missing = set(chunks_with_offsets(new.chunks)).difference(origin.chunks if origin else ())
         await self._reader.recheck_unreadable_chunks(new.path, revision, missing)
         write = partial(self._write_with_fallbacks, version, origin, is_last_attempt=after is not None)
         reason = object_headers.TOO_LARGE_REASON
-        for form in forms.complete:
+        candidates = forms.complete + forms.partial
+        for form in candidates:
             try:
-                return await write(form)
+                if head is None or not headers_match(head, form):
+                    await write(form)
             except ProviderError as error:
-                if not error.may_be_caused_by_headers:
+                if not error.may_be_caused_by_headers or form is candidates[-1]:
                     raise
                 reason = error.detail
-        if head is None or not headers_match(head, forms.reduced):
-            await write(forms.reduced)
-        raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
+                continue
+            if form in forms.complete:
+                return None
+            break
+        raise provider_error(InvalidRequest, f"the file's contents were replicated, but not all its metadata: {reason}")
 
     async def _is_existing_object_intact(self, version: ObjectToWrite, head: Headers, *, verify: bool) -> bool:
         """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
@@ -200,7 +205,7 @@ class ObjectWriter:
             copy = {"Key": version.put_args["Key"], "MetadataDirective": "REPLACE", **copy_arguments}
 
             async def copy_whole(headers: Headers) -> None:
-                tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers else {}
+                tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers or may_have_tags(origin.head) else {}
                 await self.send_write_under_lease("copy_object", **copy, **tags, **headers)
 
             methods.append(copy_whole)

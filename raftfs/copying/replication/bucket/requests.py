@@ -12,6 +12,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, Self
+from urllib.parse import urlsplit
 
 from raftfs import errors, limits
 
@@ -21,6 +22,15 @@ SCHEME: Final = "s3://"
 _CONDITION_ARGUMENTS: Final = ("IfMatch", "IfNoneMatch", "CopySourceIfMatch")
 _THREADS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_MAX
 _UNSUPPORTED_CODES: Final = ("NotImplemented", "NotSupported", "UnsupportedHeader", "InvalidArgument", "InvalidRequest")
+_TRANSIENT_CODES: Final = (
+    "BadDigest",
+    "ConditionalRequestConflict",
+    "IncompleteBody",
+    "OperationAborted",
+    "RequestTimeout",
+    "SlowDown",
+)
+_ENCRYPTED_OPERATIONS: Final = ("put_object", "copy_object", "create_multipart_upload")
 _TIMEOUT_S: Final = 60.0
 _TIMEOUT_S_MAX: Final = 900.0
 
@@ -41,7 +51,7 @@ class ProviderError(errors.RaftfsError):
 
     @property
     def may_be_caused_by_headers(self) -> bool:
-        is_rejected = self.kind is errors.InvalidRequest or self.provider_code == "SignatureDoesNotMatch"
+        is_rejected = self.kind in (errors.InvalidRequest, errors.Forbidden)  # tags need their own permission
         return is_rejected and not self.is_too_large and self.operation in ("put_object", "create_multipart_upload")
 
 
@@ -68,11 +78,20 @@ class Bucket:
     """A client for a bucket, or for a prefix in it (``s3://NAME/PREFIX``). Use it as a context manager.
 
     ``ca``: a PEM file with the CA of the provider's certificate; see ``_trusted_ca_files`` for the default.
+    ``encryption``: the server-side encryption to request, as "AES256", "aws:kms" or "aws:kms=KEY".
     ``timeout_s``: the initial read timeout, which doubles whenever it expires. ``options``: arguments for boto3's
     ``client``, such as ``endpoint_url``; everything else comes from boto3's usual configuration. Raises ConfigError.
     """
 
-    def __init__(self, url: str, *, ca: str | None = None, timeout_s: float = _TIMEOUT_S, **options: Any) -> None:
+    def __init__(
+        self,
+        url: str,
+        *,
+        ca: str | None = None,
+        encryption: str | None = None,
+        timeout_s: float = _TIMEOUT_S,
+        **options: Any,
+    ) -> None:
         try:
             import boto3
             from botocore.exceptions import BotoCoreError
@@ -90,6 +109,14 @@ class Bucket:
             self._client = self._connect()
         except (BotoCoreError, ValueError) as error:
             raise errors.ConfigError(f"{self.url}: {error}") from None
+        address = urlsplit(self._client.meta.endpoint_url)
+        self.endpoint = address.netloc.rpartition("@")[2] + address.path.rstrip("/")
+        algorithm, _, key_id = (encryption or "").partition("=")
+        self._encryption = {
+            name: text for name, text in [("ServerSideEncryption", algorithm), ("SSEKMSKeyId", key_id)] if text
+        }
+        self.created_objects = 0
+        self._needs_unquoted_etags = False
         self._threads = ThreadPoolExecutor(_THREADS, "bucket")
         self._in_flight: set[Future[Any]] = set()
         self._no_condition_ops: set[str] = set()  # operations whose conditions the provider rejects
@@ -120,7 +147,11 @@ class Bucket:
     async def call(self, operation: str, **arguments: Any) -> Any:
         """Call a boto3 operation and return its response, with any ``Body`` read into bytes. Raises ConfigError or a
         ProviderError: NotFound, PreconditionFailed, Forbidden, InvalidRequest, or Unavailable (transient)."""
-        return await self._run_in_thread(operation, partial(self._call_blocking, operation, arguments))
+        if operation in _ENCRYPTED_OPERATIONS:
+            arguments |= self._encryption
+        response = await self._run_in_thread(operation, partial(self._call_blocking, operation, arguments))
+        self.created_objects += "IfNoneMatch" in arguments
+        return response
 
     async def head(self, key: str) -> dict[str, Any] | None:
         try:
@@ -211,13 +242,25 @@ class Bucket:
             return send(arguments)
         if operation in self._no_condition_ops:
             return send(stripped)
+        unquoted = arguments
+        if "IfMatch" in arguments:
+            unquoted = arguments | {"IfMatch": arguments["IfMatch"].strip('"')}
         try:
-            return send(arguments)
+            return send(unquoted if self._needs_unquoted_etags else arguments)
         except ClientError as error:
             status, code = _status_and_code(error)
-            if status != 501 and code not in _UNSUPPORTED_CODES:
+            may_be_caused_by_quotes = status == 412 and unquoted != arguments and not self._needs_unquoted_etags
+            if status != 501 and code not in _UNSUPPORTED_CODES and not may_be_caused_by_quotes:
                 raise
-        response = send(stripped)
+        if may_be_caused_by_quotes:  # Ceph compares the header literally with an ETag that has none
+            response = send(unquoted)
+            self._needs_unquoted_etags = True
+        else:
+            response = send(stripped)
+            self.stop_sending_conditions(operation)
+        return response
+
+    def stop_sending_conditions(self, operation: str) -> None:
         if not self._no_condition_ops:
             log.warning(
                 "%s does not support conditional writes: only the lease prevents two replicators from writing "
@@ -225,7 +268,6 @@ class Bucket:
                 self.url,
             )
         self._no_condition_ops.add(operation)
-        return response
 
     def _run_translating_errors[T](self, operation: str, request: Callable[[], T]) -> T:
         from botocore import exceptions
@@ -301,9 +343,9 @@ def _translate_error(status: int, code: str, text: str, operation: str) -> error
     kind: type[errors.RaftfsError]
     if code == "NoSuchUpload":
         kind = errors.UploadNotFound
-    elif status == 412 or code == "ConditionalRequestConflict":
+    elif status == 412:
         kind = errors.PreconditionFailed
-    elif (status >= 500 and status != 501) or status in (200, 408, 429) or code in ("RequestTimeout", "BadDigest"):
+    elif (status >= 500 and status != 501) or status in (200, 408, 429) or code in _TRANSIENT_CODES:
         kind = errors.Unavailable  # a copy that fails after its response has started reports status 200
     else:
         kind = {401: errors.Forbidden, 403: errors.Forbidden, 404: errors.NotFound}.get(status, errors.InvalidRequest)

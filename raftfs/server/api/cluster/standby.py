@@ -71,6 +71,7 @@ class StandbyRoutes(RouteGroup):
                     "source": one.source,
                     "target": one.target,
                     "age_s": max(0, now_ms - one.time_ms) / 1000,
+                    "interruption": one.interruption,
                     "lag": {
                         "seconds": one.lag.ms / 1000,
                         "revisions": one.lag.revisions,

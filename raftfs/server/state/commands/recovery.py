@@ -1,7 +1,9 @@
 """Commands of backups, restores and replication, most of which import another cluster's versions or configuration."""
 
+from typing import Annotated
+
 from raftfs.common.redaction import RedactedFields
-from raftfs.server.state.command_properties import BaseCommand, Changes, Space, Standby, Weight, declare
+from raftfs.server.state.command_properties import Added, BaseCommand, Changes, Space, Standby, Weight, declare
 from raftfs.server.state.commands.access import AccountDetails, Ancestor, Grant, Person, SetBinding, TokenCreate
 from raftfs.server.state.commands.directory_settings import SetQuota
 from raftfs.server.state.commands.files import Author
@@ -66,11 +68,13 @@ class AmendVersion(BaseCommand, frozen=True, tag="AmendVersion"):
 
 @declare(Weight.LIGHT, Space.NONE, Changes.DATA, Standby.ACCEPTS, since=4)
 class ReportReplicationLag(BaseCommand, frozen=True, tag="NoteLag"):
-    """Store a replicator's report of the replication lag from ``source`` to ``target``. None deletes the report."""
+    """Store a replicator's report of the replication lag from ``source`` to ``target``. Without ``lag``, add the
+    reason of an ``interruption`` to the report or, if there is none either, delete the report."""
 
     source: str
     target: str
     lag: Lag | None
+    interruption: Annotated[str | None, Added(11)] = None
 
 
 @declare(Weight.HEAVY, Space.NONE, Changes.DATA, Standby.ACCEPTS, since=6)

@@ -12,6 +12,7 @@ import msgspec
 
 from raftfs.common import paths
 from raftfs.compatibility.formats import Since
+from raftfs.models.replication import IDENTITY_SEPARATOR
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Standby
 from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportReplicationLag, Result
@@ -72,15 +73,16 @@ def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedReplic
 
 def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
     """Return the replication lag reports, omitting any whose replication has ended according to the standby marker."""
-    rows = db.execute("SELECT * FROM lag ORDER BY source, target")
-    found = [
-        LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
-        for source, target, ms, revisions, size, time_ms, *since_format_5 in rows
-    ]
+    found = []
+    for source, target, ms, revisions, size, time_ms, *added in db.execute("SELECT * FROM lag ORDER BY source, target"):
+        lag = msgspec.convert((ms, revisions, size, *added[:2]), Lag, strict=False)  # format 5 added these columns
+        found.append(LagReport(source, target, lag, time_ms, *added[2:]))
     if (stored := load_standby_marker(db)) is None:
         return found
     marker = stored.marker
-    return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
+    if marker.is_promoted:
+        return [one for one in found if one.source != marker.source]
+    return [one for one in found if one.target.partition(IDENTITY_SEPARATOR)[0] != marker.source]
 
 
 def are_standby_paths_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
@@ -269,7 +271,16 @@ class StandbyState:
         rules, key = self._meta.rules, (command.source, command.target)
         for name in key:
             _validate_site_name(name, self._meta)
-        if (lag := command.lag) is None:
+        lag = command.lag
+        if (reason := command.interruption) is not None:
+            check_range("length of a failure reason", len(reason), 0, rules.failure_reason_characters_max)
+        if lag is None and reason is not None:
+            # The report keeps its age, which says how long the lag has been unknown.
+            update = "UPDATE lag SET interruption = ? WHERE source = ? AND target = ?"
+            if self._db.execute(update, (reason, *key)).rowcount:
+                return Result(Code.OK, self._meta.revision)
+            lag = Lag(0, 1, 0)  # unknown, but not zero
+        if lag is None:
             self._db.execute("DELETE FROM lag WHERE source = ? AND target = ?", key)
             return Result(Code.OK, self._meta.revision)
         numbers = (lag.ms, lag.revisions, lag.size)
@@ -277,7 +288,8 @@ class StandbyState:
             check_range("lag", number, 0, rules.followed_revision_max)
         failed_files = max(0, min(lag.failed_files, rules.followed_revision_max))
         since_format_5 = (lag.is_diverged, failed_files) if self._meta.format >= Since.TIMELINES else ()
-        row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
+        since_format_11 = (reason,) if self._meta.format >= Since.INTERRUPTIONS else ()
+        row = (*key, *numbers, self._meta.clock_ms, *since_format_5, *since_format_11)
         self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
         self._db.execute(
             "DELETE FROM lag WHERE (source, target) NOT IN"

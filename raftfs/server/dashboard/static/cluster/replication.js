@@ -13,8 +13,9 @@ const LAG_WARNING_S = 60;
 let lastPollMs = -Infinity;
 
 /** Return [severity, text] for a standby. */
-function standbyHealth({lag, age_s: age}) {
+function standbyHealth({lag, age_s: age, interruption}) {
   if (lag.is_diverged) return ["bad", "stopped: the source has lost changes that were already replicated"];
+  if (interruption) return ["bad", `interrupted: ${interruption}`];
   if (age > REPORT_TIMEOUT_S) return ["bad", `no replicator has reported for ${formatSeconds(age)}`];
   if (lag.failed_files) return ["bad", `${formatCount(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see raftfs replicate status`];
   if (!lag.revisions) return ["good", "up to date"];
