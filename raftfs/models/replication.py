@@ -1,6 +1,6 @@
 """The JSON objects of asynchronous replication. The rules of ``raftfs.models`` apply to them, too."""
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -13,11 +13,6 @@ _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 _SourceRevision = Annotated[StoreRevision, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 _TimestampMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
 _Identifier = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX)]
-
-IDENTITY_SEPARATOR: Final = "#"
-"""Separates the name of a target from the start of its identity, in the lag reports of its source."""
-OLDEST_CHANGE: Final = "oldest"
-"""In place of a cursor of ``VersionChanges``: start with the oldest change that is retained."""
 
 
 class Marker(_Response):

@@ -14,6 +14,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common import paths
+from raftfs.common.protocol.replication import IDENTITY_SEPARATOR
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice
 from raftfs.copying.replication.batch import replicated_changes
@@ -22,7 +23,7 @@ from raftfs.copying.replication.left_out import add_omissions
 from raftfs.copying.replication.source_check import make_file_origin_check, verify_source
 from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
-from raftfs.models.replication import IDENTITY_SEPARATOR, Lag, LagRequest, Marker
+from raftfs.models.replication import Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
 

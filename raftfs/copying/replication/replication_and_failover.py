@@ -10,6 +10,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
+from raftfs.common.protocol.replication import IDENTITY_SEPARATOR
 from raftfs.copying.replication import advice, snapshots
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.copying.replication.batch import normalize_roots, outermost_paths
@@ -38,7 +39,7 @@ from raftfs.errors import (
     StorageFull,
     TooLarge,
 )
-from raftfs.models.replication import IDENTITY_SEPARATOR, Marker
+from raftfs.models.replication import Marker
 
 log = logging.getLogger(__name__)
 

@@ -19,6 +19,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting, decode_versioning, is_bucket_path
+from raftfs.common.protocol.replication import OLDEST_CHANGE
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.version_export import export_versions
@@ -39,7 +40,7 @@ from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.copying.replication.target import Standby
 from raftfs.errors import NotFound, Pruned, Unavailable
 from raftfs.models import Change
-from raftfs.models.replication import OLDEST_CHANGE, VersionChanges
+from raftfs.models.replication import VersionChanges
 
 log = logging.getLogger(__name__)
 

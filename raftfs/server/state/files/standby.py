@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from raftfs.common import paths
+from raftfs.common.protocol.replication import IDENTITY_SEPARATOR
 from raftfs.compatibility.formats import Since
-from raftfs.models.replication import IDENTITY_SEPARATOR
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Standby
 from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportReplicationLag, Result

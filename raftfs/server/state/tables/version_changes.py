@@ -13,9 +13,9 @@ The feed reaches back at least as far as the events, as a reader that has missed
 import sqlite3
 from typing import Final, NamedTuple
 
+from raftfs.common.protocol.replication import OLDEST_CHANGE
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
-from raftfs.models.replication import OLDEST_CHANGE
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Changes
 from raftfs.server.state.storage.schema import StateMeta
