@@ -170,6 +170,8 @@ READ_ONLY = {
     "history/hold_effects",
     "undo/changes",
     "undo/decisions",
+    "undo/lasting",
+    "undo/listing",
     "undo/path_states",
     "undo/planning",
     "upkeep/checkpoint_pacing",
@@ -202,6 +204,7 @@ EXEMPT_CONSTANTS = {
     "access/anonymous_writers": {"_FIRST_TOKEN"},  # never changes
     "access/access_policies": {"_FORMAT_6_COLUMNS", "_USERS_CACHED_MAX"},
     "access/sessions": {"_NAME_DIGITS"},  # never changes
+    "access/share_endings": {"_DIRECTORIES_CACHED_MAX"},
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
     "machine": {"STATE_HASH_ENTRIES", "STATE_HASHES_MAX", "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS"},

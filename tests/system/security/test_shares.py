@@ -182,7 +182,7 @@ async def test_token_is_revoked_with_its_own_shares_only(tmp_path: Path) -> None
         AsyncClient(cluster.urls, token=ROOT) as fs,
     ):
         (url,) = cluster.urls
-        await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), {"path": "/"})
+        await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), {"path": "/", "public": True})
         (earlier,) = await fs.shares.list()
         await fs.admin.tokens.revoke("ci")
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])

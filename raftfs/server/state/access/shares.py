@@ -84,7 +84,7 @@ def find_public_shares_below(db: sqlite3.Connection, path: str, now_ms: int) -> 
 
 
 def find_shares_within(db: sqlite3.Connection, path: str) -> list[Share]:
-    """Return all shares at or below a path other than the root. Every deletion calls this, so it only uses indexes."""
+    """Return all shares at or below a path other than the root."""
     within = "path >= :path AND path < :path || '0' AND (path = :path OR path > :path || '/')"  # '0' follows '/'
     rows = db.execute(
         f"SELECT * FROM share INDEXED BY share_by_path WHERE digest IS NULL AND {within} UNION ALL"
@@ -92,6 +92,15 @@ def find_shares_within(db: sqlite3.Connection, path: str) -> list[Share]:
         {"path": path},
     )
     return [_to_share(row) for row in rows]
+
+
+def has_shares_below(db: sqlite3.Connection, directory: str) -> bool:
+    below = "path > :top || '/' AND path < :top || '0'"  # '0' follows '/'
+    query = (
+        f"SELECT 1 FROM share INDEXED BY share_by_path WHERE digest IS NULL AND {below} UNION ALL"
+        f" SELECT 1 FROM share INDEXED BY share_link_by_path WHERE digest IS NOT NULL AND {below} LIMIT 1"
+    )
+    return db.execute(query, {"top": directory.rstrip("/")}).fetchone() is not None
 
 
 def delete_shares(db: sqlite3.Connection, shares: Iterable[Share]) -> None:

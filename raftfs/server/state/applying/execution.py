@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from raftfs.common.buckets import is_bucket_path
 from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
-from raftfs.server.state.access.share_endings import end_shares_after
 from raftfs.server.state.applying.authors import record_authors
 from raftfs.server.state.applying.handlers import create_guarded_handlers
 from raftfs.server.state.applying.lasting_changes import LastingChangeRecorder
@@ -54,6 +53,7 @@ class CommandExecutor:
             self._parts.tree.directory_times.flush()
             if not isinstance(command, (c.CommitChunk, c.UploadChunk)):  # frequent, and they change no token
                 self._parts.tokens.reset_cache()
+                self._parts.share_endings.reset_cache()
                 self.counters.tokens += 1
             changes = command.properties.changes
             self.counters.buckets += changes is Changes.BUCKET_CACHE
@@ -86,7 +86,7 @@ class CommandExecutor:
         elif change.is_directory and change.kind not in ("created", "metadata"):  # rules and quotas follow directories
             self.counters.configuration += 1
         if self._meta.format >= Since.SHARES_END_WITH_ENTRY:
-            ended = end_shares_after(self._parts.db, self._parts.rows, context, change)
+            ended = self._parts.share_endings.end_after(context, change)
             self.counters.configuration += bool(ended)
             if recorder is not None:
                 recorder.record_ended_shares(ended)

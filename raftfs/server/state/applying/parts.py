@@ -1,5 +1,6 @@
 """The objects that several handlers share, and the caches that a rollback must reset."""
 
+from raftfs.server.state.access.share_endings import ShareEndings
 from raftfs.server.state.access.tokens import Tokens
 from raftfs.server.state.chunks.placement import PlacementCommandHandler
 from raftfs.server.state.chunks.uploads import Uploads
@@ -40,6 +41,7 @@ class StateParts:
         self.uploads = Uploads(db, meta, self.placement)
         self.tree = FileTree(db, meta, self.rows, self.uploads, ContentRefCounts(db, meta, packs), Quotas(db, meta))
         self.object_lock = ObjectLockGuard(self.tree, self.rows, self.standby)
+        self.share_endings = ShareEndings(db, self.rows)
 
         # What records their changes.
         self.authorship = AuthorshipRecorder(db, self.rows)
@@ -63,6 +65,7 @@ class StateParts:
         self.timelines.reset_cache()
         self.authorship.reset_cache()
         self.tokens.reset_cache()
+        self.share_endings.reset_cache()
         if self.db.in_transaction:
             self.db.execute("ROLLBACK")
         self.meta.copy_from(load_meta(self.db, self.meta.formats))

@@ -1,10 +1,8 @@
 """The creators of credentials, their bounds, revocation with descendants, and dependent keys."""
 
-import itertools
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -13,71 +11,24 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import digest_grants, find_token
 from raftfs.server.state.commands import Code
-from raftfs.server.state.reads.access import read_bindings, read_shares, read_tokens
-from tests.server.state.driver import Driver, open_test_machine
+from raftfs.server.state.reads.access import read_shares
+from tests.server.state.access.credentials import (
+    ANN,
+    BOB,
+    HOUR_MS,
+    Store,
+    binding,
+    dependent,
+    digests,
+    grants,
+    imported,
+    link,
+    temporary,
+    token,
+)
+from tests.server.state.driver import open_test_machine
 
-HOUR_MS = 3_600_000
-ANN, BOB = c.Person("sso", "ann"), c.Person("sso", "bob")
 _LIMITS = {"ancestors_max": 6, "temporary_keys_max": 6, "dependent_keys_per_parent_max": 2, "tokens_pruned_max": 2}
-_digests = (number.to_bytes(32, "little") for number in itertools.count(1))
-
-
-def grants(*texts: str) -> list[c.Grant]:
-    return [c.Grant(*text.split(":")) for text in texts]
-
-
-def token(name: str, grant: str = "admin:/", **fields: Any) -> c.TokenCreate:
-    return c.TokenCreate(name, grants(grant), next(_digests), **fields)
-
-
-def dependent(name: str, **fields: Any) -> c.CreateDependentKey:
-    return c.CreateDependentKey(name, next(_digests), "s" * 40, **fields)
-
-
-def temporary(name: str, **fields: Any) -> c.CreateDependentKey:
-    return dependent(name, expires_ms=HOUR_MS, is_temporary=True, **fields)
-
-
-def link(name: str) -> c.ShareCreate:
-    return c.ShareCreate(name, "/team", next(_digests))
-
-
-def binding(name: str, grant: str = "admin:/") -> c.SetBinding:
-    return c.SetBinding(name, "sso", "groups", name, grants(grant))
-
-
-def imported(command: c.TokenCreate, expires_at_ms: int | None = None, **fields: Any) -> c.ImportToken:
-    return c.ImportToken(command, None, expires_at_ms, 0, None, None, None, None, **fields)
-
-
-class Store(Driver):
-    def code(self, command: c.Command, by: c.Token | None = None) -> Code:
-        return self.do(command, token=by.id if by else 0).code
-
-    def must(self, command: c.Command, by: c.Token | None = None) -> None:
-        result = self.do(command, token=by.id if by else 0)
-        assert result.code < Code.NOT_FOUND, result
-
-    def create(self, command: c.TokenCreate | c.CreateDependentKey | c.SignIn, by: c.Token | None = None) -> c.Token:
-        self.must(command, by)
-        found = self.reader.run_query(find_token, digest=command.digest)
-        assert found is not None
-        return found
-
-    def sign_in(self, person: c.Person, *names: str, **fields: Any) -> c.Token:
-        numbers = [one.number for one in self.reader.run_query(read_bindings) if one.name in names]
-        return self.create(c.SignIn(person, numbers, next(_digests), **fields))
-
-    def works(self, one: c.Token) -> bool:
-        return self.code(c.CommitFile("/team/f", 0, b""), one) < Code.NOT_FOUND
-
-    def names(self) -> set[str]:
-        found = [
-            *self.reader.run_query(read_tokens),
-            *self.reader.run_query(read_shares, self.now_ms),
-            *self.reader.run_query(read_bindings),
-        ]
-        return {one.name for one in found}
 
 
 @pytest.fixture
@@ -178,7 +129,7 @@ def test_person_is_revoked_in_two_steps_without_harming_others(store: Store) -> 
 def test_import_cannot_exceed_the_importer(store: Store) -> None:
     expiring = store.create(token("expiring", expires_ms=HOUR_MS))
     end_ms = store.now_ms + HOUR_MS
-    share = c.ImportShare("link", "/team", next(_digests), None, "", None, None, None, True, None, False, None)
+    share = c.ImportShare("link", "/team", next(digests), None, "", None, None, None, True, None, False, None)
     for command in (
         imported(token("t")),
         imported(token("t"), end_ms + 1),
@@ -262,7 +213,7 @@ def test_limits_on_dependent_keys(store: Store) -> None:
 
 def test_write_is_rejected_if_the_grants_changed_after_its_authorization(store: Store) -> None:
     store.must(token("parent"))
-    account = c.TokenCreate("account", [], next(_digests), s3_secret="s" * 40)
+    account = c.TokenCreate("account", [], next(digests), s3_secret="s" * 40)
     store.must(imported(account, parent="parent"))
     key = store.reader.run_query(find_token, name="account")
     assert key is not None

@@ -11,7 +11,7 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Code
 from raftfs.server.state.reads.access import read_shares
-from tests.server.state.access.test_lineage import ANN, HOUR_MS, Store, binding, dependent, link, temporary, token
+from tests.server.state.access.credentials import ANN, HOUR_MS, Store, binding, dependent, link, temporary, token
 
 ALL = {"bucket", "directory", "file", "public-file", "sibling"}
 
@@ -93,6 +93,18 @@ def test_deleting_the_only_version_ends_the_share_and_a_restore_does_not_revive_
     store.must(c.Remove("/team/d"))
     store.must(c.Undelete("/team/d"))
     assert shared(store) == {"bucket", "sibling"}
+
+
+def test_deletions_without_shares_do_not_hide_later_ones(store: Store) -> None:
+    for name in "abc":
+        store.put(f"/team/d/{name}")
+    store.must(c.Remove("/team/d/a", "file"))
+    store.must(c.ShareCreate("file", "/team/d/f"))
+    rejected = c.Transaction([], [c.Remove("/team/d/f"), c.Remove("/team/d/b"), c.Remove("/missing")])
+    assert store.code(rejected) is Code.NOT_FOUND
+    assert shared(store) == {"file"}
+    store.must(c.Remove("/team/d/f", "file"))
+    assert shared(store) == set()
 
 
 def test_share_of_a_missing_path_is_not_imported(store: Store) -> None:
