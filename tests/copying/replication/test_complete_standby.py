@@ -130,7 +130,7 @@ async def test_shares_and_links_end_and_stay_as_they_do_at_the_source(clusters):
     await source.remove("/reused", recursive=True)
     await source.write("/reused/f", b"private", parents=True)
     await source.rename("/moved", "/elsewhere")
-    await source.admin.tokens.rotate("alice")
+    await source.admin.tokens.create("alice", ["writer:/"], replace=True)
     await source.snapshots.create("past", revision=empty)  # the standby removes /later for a moment
     await catch_up(sites)
     assert sorted(one.path for one in await target.shares.list()) == ["/kept", "/kept/f", "/later"]

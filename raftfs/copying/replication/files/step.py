@@ -274,10 +274,10 @@ class ReplicationStep:
                 json_bytes += len(content)
             await self._commit_if_transaction_full(1, json_bytes)
             self._txn.write(path, content, content_type=kind, metadata=metadata, parents=True, public=public)
-        elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
+        elif self._is_undo and isinstance(old := content[0], Slice) and old.at is not None:
             count = 2 if public else 1  # with ``_publish_reverted_file``
             await self._commit_if_transaction_full(count, count * json_bytes)
-            self._txn.operations.append(RevertOperation(path=path, revision=old.revision))
+            self._txn.operations.append(RevertOperation(path=path, revision=old.at))
         elif len(content) == 1 and isinstance(held := content[0], Held):  # one upload has the whole file
             await self._commit_if_transaction_full(1, json_bytes)
             operation = WriteOperation(
