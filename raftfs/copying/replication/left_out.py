@@ -2,20 +2,23 @@
 
 from typing import Final
 
+from raftfs.copying.portable.configuration_writer import KEEPS_OWN_TOKEN, NO_DIRECTORY
 from raftfs.copying.portable.omissions import Omission, Omissions
 from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.models.replication import FollowStatus, Lag, LeftOut, Progress
 
-# The standbys of all releases store only the text of a reason.
+# What is left out by the operator's choice, or has no effect at the source. A standby stores only a reason's text.
 _ACCEPTED_REASONS: Final = (
     "not selected",
     "only a part of the directory is copied",
     "the target has its own with that name",
     "it waits for files",
-    "its directory does not exist",
+    NO_DIRECTORY,
     "it is older than the files that the target had",
-    "the cluster's token with this name",
+    KEEPS_OWN_TOKEN,
+    "the target lacks the bucket policy that restricts it",  # which counts itself, unless it is not selected
+    "it was suspended by",
 )
 
 
