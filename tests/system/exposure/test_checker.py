@@ -25,6 +25,7 @@ _PREREQUISITES = {
     "RestoreCluster": "CreateBackup",
     "RestoreFromTrash": "Delete DeleteBucket:rm",
     "RevokeToken": "CreateToken:new",
+    "ShareAsToken": "CreateToken:new",
     "Undo": "Write:write",
     "UpdateStandby": "StartStandby",
     "Write": "DeleteBucket:rm",

@@ -87,7 +87,7 @@ _FAULTS_OF_0_7_0 = {
     "a link outlasts its user": Fault("ChangeUser:delete: exposed by a link", "CreateLink ChangeUser:delete"),
     "a disabled user's link works": Fault("ChangeUser:disable: exposed by a link", "CreateLink ChangeUser:disable"),
     "a revocation does not list shares": Fault(
-        "RevokeToken:command: silent remainder", "CreateShare RevokeToken:command"
+        "RevokeToken:command: silent remainder", "ShareAsToken RevokeToken:command"
     ),
     "a share outlasts its object": Fault("Recreate:rm: exposed", "CreateShare Recreate:rm"),
     "a link outlasts its object": Fault("Recreate:rm: exposed by a link", "CreateLink Recreate:rm"),

@@ -18,6 +18,7 @@ _ALL: tuple[type[Action], ...] = (
     policies.AddToPolicy,
     policies.RemoveFromPolicy,
     shares.CreateShare,
+    shares.ShareAsToken,
     shares.ShareRoot,
     shares.CreateLink,
     shares.DeleteShare,

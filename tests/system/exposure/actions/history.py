@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 from raftfs.models import Entry
 from tests.system.exposure.actions.base import Action, NoEffect
 from tests.system.exposure.actions.policies import PutPolicy
-from tests.system.exposure.actions.shares import CreateLink, CreateShare
+from tests.system.exposure.actions.shares import CreateLink, CreateShare, ShareAsToken
 from tests.system.exposure.differences import Difference, Kind
 from tests.system.exposure.episode import Episode
 from tests.system.exposure.model import ROOT, bucket_of, is_bucket, key_of
@@ -153,7 +153,7 @@ class UndoPublication(Action):
 
     @classmethod
     def candidates(cls, episode: Episode) -> Iterator[Self]:
-        for via, action in (("share", CreateShare), ("link", CreateLink)):
+        for via, action in (("share", CreateShare), ("share", ShareAsToken), ("link", CreateLink)):
             yield from (cls(one, one.path, one.author or "root:root", via) for one in action.candidates(episode))
         yield from (cls(one, one.bucket, episode.site.key.id, "policy") for one in PutPolicy.candidates(episode))
 

@@ -34,9 +34,7 @@ class CreateShare(Action):
 
     @classmethod
     def candidates(cls, episode: Episode) -> Iterator[Self]:
-        for path, lists in product(episode.model.paths, (True, False)):
-            yield cls(path, lists)
-            yield from (cls(path, lists, one.name) for one in episode.authors_of(path) if not one.is_user)
+        return (cls(path, lists) for path, lists in product(episode.model.paths, (True, False)))
 
     def apply(self, episode: Episode) -> None:
         model = episode.model
@@ -46,6 +44,16 @@ class CreateShare(Action):
         if not outcome.expect(model.accepts_share(share)):
             raise NoEffect
         model.add_share(share)
+
+
+@dataclass(frozen=True)
+class ShareAsToken(CreateShare):
+    weight = 2
+
+    @classmethod
+    def candidates(cls, episode: Episode) -> Iterator[Self]:
+        for path, lists in product(episode.model.paths, (True, False)):
+            yield from (cls(path, lists, one.name) for one in episode.authors_of(path) if not one.is_user)
 
 
 @dataclass(frozen=True)
