@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftfs.copying.portable.configuration_writer import KEEPS_OWN_TOKEN, NO_DIRECTORY
+from raftfs.copying.portable.configuration_writer import HAS_EXPIRED, KEEPS_OWN_TOKEN, NO_DIRECTORY
 from raftfs.copying.portable.omissions import Omission, Omissions
 from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.history.version_cursor import VersionCursor
@@ -15,6 +15,7 @@ _ACCEPTED_REASONS: Final = (
     "the target has its own with that name",
     "it waits for files",
     NO_DIRECTORY,
+    HAS_EXPIRED,
     "it is older than the files that the target had",
     KEEPS_OWN_TOKEN,
     "the target lacks the bucket policy that restricts it",  # which counts itself, unless it is not selected
