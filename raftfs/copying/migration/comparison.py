@@ -2,8 +2,9 @@
 
 from typing import NamedTuple
 
+from raftfs.client.checksums import PART_CHECKSUMS_KEY, PARTS_KEY
 from raftfs.common.buckets import NULL_ID
-from raftfs.copying.migration.objects import PART_KEYS, ObjectReader, active_lock
+from raftfs.copying.migration.objects import ObjectReader, active_lock
 from raftfs.copying.migration.pairing import KeyPair
 from raftfs.copying.portable.version_writer import match_versions
 from raftfs.copying.portable.versions import StoredVersion, VersionObjectLock, VersionRecord
@@ -80,7 +81,7 @@ def different_attributes(wanted: VersionRecord, stored: VersionRecord, *, with_l
         pairs["size"] = (wanted.size, stored.size)
         pairs["content type"] = (wanted.content_type, stored.content_type)
         if wanted.etag:
-            parts = dict.fromkeys(PART_KEYS)  # an equal ETag implies equal parts
+            parts = dict.fromkeys([PARTS_KEY, PART_CHECKSUMS_KEY])  # an equal ETag implies equal parts
             pairs["ETag, metadata or tags"] = (wanted.stored_metadata | parts, stored.stored_metadata | parts)
     if wanted.is_current:
         pairs["ACL"] = (wanted.public, stored.public)

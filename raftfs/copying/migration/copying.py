@@ -107,7 +107,7 @@ class KeyCopier:
             if copy is None or version.is_marker or self._reader.is_listed_as_unchanged(version, copy.record):
                 continue
             try:
-                record = await self._reader.describe(version, match.records[index], copy.record.metadata)
+                record = await self._reader.describe(version, match.records[index], copy.record)
             except VERSION_ERRORS as error:
                 self._run.add_difference("version", version_name(copy.record), error.detail)
                 continue

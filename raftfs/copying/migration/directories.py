@@ -35,7 +35,7 @@ async def plan_directory_key(run: ImportRun, reader: ObjectReader, pair: KeyPair
     if latest.is_marker:
         return None
     try:
-        described = await reader.describe(latest, reader.partial_record(latest, is_last=True), {})
+        described = await reader.describe(latest, reader.partial_record(latest, is_last=True))
     except VERSION_ERRORS as error:
         run.add_difference("key", name, error.detail)
         return None

@@ -11,8 +11,9 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from raftfs import errors, limits
-from raftfs.client.checksums import PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY
+from raftfs.client.checksums import UPLOAD_KEY
 from raftfs.client.http.body import SeekableBody
+from raftfs.common.disk.file_attributes import S3_SUMS
 from raftfs.common.http.proxies import Headers
 from raftfs.common.protocol.attribute_checks import check_content_type, check_metadata
 from raftfs.copying.migration import acls
@@ -45,7 +46,6 @@ _PERMISSIONS: Final = {
     "legal-hold": "s3:GetObjectLegalHold",
 }
 _CHANGED: Final = "it was changed or deleted at the source during this run; run the import again"
-PART_KEYS: Final = (PARTS_KEY, PART_CHECKSUMS_KEY)
 # A release that does not know this request returns the data instead, so the range limits that.
 _PART_ATTRIBUTES: Final = {"x-amz-object-attributes": "ObjectParts", "x-amz-max-parts": "10000", "range": "bytes=0-0"}
 
@@ -118,12 +118,13 @@ class ObjectReader:
         return True
 
     async def describe(
-        self, version: ListedVersion, partial: VersionRecord, copy_metadata: Mapping[str, str]
+        self, version: ListedVersion, partial: VersionRecord, copy: VersionRecord | None = None
     ) -> VersionRecord:
-        """Return the complete record of a version, with the parts that its copy has. Raises VERSION_ERRORS."""
+        """Return the complete record of a version, with the checksums and parts of its copy. Raises VERSION_ERRORS."""
         with _translating_errors():
             record, _ = await self._fetch("HEAD", version, partial)
-            record.metadata.update({key: copy_metadata[key] for key in PART_KEYS if key in copy_metadata})
+            if copy is not None and copy.stored_etag == version.etag:
+                record.metadata.update({key: copy.metadata[key] for key in S3_SUMS if key in copy.metadata})
             self._check_limits(record)
         return record
 

@@ -112,3 +112,43 @@ AFTER_IMPORT = [
         "MinIO also lists the prefixes whose keys are all deleted. The listings without a delimiter are compared.",
     ),
 ]
+
+_BY_VERSION_ID = r"S3 (list_object\w+|get_object(_tagging|_retention)?) .*|S3 head_object .* \S+ 2"
+_OBJECT_READS = r"(current get_object|S3 head_object|API (tree|history|version)|mount) .*"
+
+FIELDS_BY_TABLE_ROW = {
+    "Current files": [],
+    "Modification times": [
+        (_OBJECT_READS, r"(.*\.)?(LastModified|last-modified|(raftfs-)?modified.ms|ETag|etag|Checksum\w+)"),
+        (_OBJECT_READS, r".*(x-amz-checksum-.*|s3(:|%3a)(sums|parts|upload)|[-.]mtime|raftfs-digest)"),
+        (r"S3 head_object \S+ .*/", ".*"),
+        ("API tree /home", r".*\.metadata\.(ctime|gid|mode|uid)"),
+    ],
+    "Buckets": [
+        (_BY_VERSION_ID, ".*"),
+        (r"S3 (list_buckets|(get_bucket_\w+|get_public_access_block|get_object_lock_configuration) .*)", ".*"),
+        ("S3 anonymous assets/(avatar-.|public/.*)", ".*"),
+        (r"S3 (head_object|anonymous) (vault[ /].*|documents[ /](deleted|erased)-.*|home/renamed/)", ".*"),
+        ("(current|S3|API) .*", r"(.*\.)?(VersionId|version_id|Expiration|ObjectLock\w+)"),
+        ("(current|S3|API) .*", r"headers\.(x-amz-(version-id|expiration|object-lock-.*)|raftfs-version-id)"),
+        ("API (buckets|object-lock|retention|history /documents/.*|version [1-9] of /documents/.*)", ".*"),
+    ],
+    "Authors": [
+        ("API (tree|history|version) .*", r".*(\.author\..*|\.moved_by\..*|created.ms|names_changed_ms)"),
+        ("API tree .*", r".*\.metadata\.s3:(folder|type)"),
+        ("API tree .*", r".*\.modified_ms"),  # S3 shows those of the files
+        ("mount renamed", "mtime_ns"),
+    ],
+    "Credentials": [
+        ("API (bindings|people|tokens|shares|whoami .*|file as .*|link .*)", ".*"),
+        ("API (snapshots|snapshot .*|.* in snapshot .*)", ".*"),
+        ("API (cluster/.*|quotas|lifecycle|history-policies)", ".*"),
+        ("API (history /team/.*|version . of /team/wiki/page-1|version [1-9] of /team/.*)", ".*"),
+        ("API buckets", r".*\.(ownership|expendable_history|is_public|quota\..*)"),
+        ("(S3|API) anonymous /?team/press/release", ".*"),
+    ],
+    "Revisions": [("API history /team/.*", r"body\.removals\.\d+\.author\..*")],
+    "Sessions": [],
+}
+"""The first words of a row in the manual's table of copies → the requests and the fields that it is about.
+``AFTER_RECOVERY`` has most of those of the row "Revisions"."""

@@ -204,7 +204,7 @@ class Team:
             get(f"tree {directory}", f"/v1/dirs{directory}?recursive=true", auditor)
         for path in ("/team/wiki/page-1", "/team/wiki/page-2", "/documents/contract-1"):
             history = get(f"history {path}", f"/v1/history{path}", auditor)
-            for age, version in enumerate(history.get("versions", ()) if isinstance(history, dict) else ()):
+            for age, version in enumerate(history.get("versions", ())):
                 get(f"version {age} of {path}", f"/v1/files{path}?revision={version['at']}", auditor)
         for snapshot in configuration["snapshots"]["snapshots"]:
             query = f"revision={snapshot['revision']}"

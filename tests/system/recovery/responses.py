@@ -57,10 +57,9 @@ class Responses:
                 found.append(Difference(request, "whether it is listed", before is not None, after is not None))
                 continue
             for field in before | after:
-                difference = Difference(request, field, before.get(field, ABSENT), after.get(field, ABSENT))
-                if difference.before != difference.after and not any(one.covers(difference) for one in exclusions):
-                    found.append(difference)
-        return found
+                found.append(Difference(request, field, before.get(field, ABSENT), after.get(field, ABSENT)))
+        different = [one for one in found if one.before != one.after]
+        return [one for one in different if not any(exclusion.covers(one) for exclusion in exclusions)]
 
     def assert_same(self, later: Responses, exclusions: Sequence[Exclusion]) -> None:
         found = self.differences(later, exclusions)

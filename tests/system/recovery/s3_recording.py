@@ -29,6 +29,17 @@ def record_s3(responses: Responses, url: str, key: AccessKey) -> None:
         recorder.record_bucket(bucket["Name"])
 
 
+def record_current_objects(responses: Responses, url: str, key: AccessKey) -> None:
+    """Record what does not depend on version IDs, or on positions in a listing."""
+    recorder = _Recorder(responses, url, key)
+    s3 = key.client(url)
+    for bucket in s3.list_buckets()["Buckets"]:
+        for listed in s3.list_objects_v2(Bucket=bucket["Name"]).get("Contents", ()):
+            if not listed["Key"].endswith("/"):
+                recorder.call("get_object", "current", Bucket=bucket["Name"], Key=listed["Key"])
+                recorder.call("get_object_tagging", "current", Bucket=bucket["Name"], Key=listed["Key"])
+
+
 def record_buckets(url: str, key: AccessKey, buckets: Sequence[str], suffix: str = "") -> Responses:
     """Record the buckets whose names end with ``suffix`` as if they did not."""
     responses = Responses()
@@ -50,7 +61,7 @@ class _Recorder:
         self._url = url
         self._s3 = key.client(url)
 
-    def call(self, operation: str, **arguments: Any) -> dict[str, Any]:
+    def call(self, operation: str, label: str = "S3", **arguments: Any) -> dict[str, Any]:
         """Record and return a response, which may be an error."""
         try:
             response = getattr(self._s3, operation)(**arguments)
@@ -66,7 +77,7 @@ class _Recorder:
         metadata = response.pop("ResponseMetadata")
         response["status"] = metadata["HTTPStatusCode"]
         response["headers"] = metadata["HTTPHeaders"]
-        self._responses.add(" ".join(["S3", operation, *map(str, arguments.values())]), response)
+        self._responses.add(" ".join([label, operation, *map(str, arguments.values())]), response)
         return response
 
     def record_bucket(self, bucket: str) -> None:
