@@ -14,7 +14,7 @@ import msgspec
 
 from raftfs import errors
 from raftfs.common import paths
-from raftfs.common.buckets import S3_KEYS, SETTING_KEYS, without_reserved_keys
+from raftfs.common.buckets import S3_KEYS, SETTING_KEYS, has_listing_acl, without_reserved_keys
 from raftfs.copying.migration.policy import canonical_text
 from raftfs.copying.migration.report import CHANGED_IN_TARGET, IMPORTER, ImportRun
 from raftfs.copying.migration.settings import SourceBucket
@@ -119,6 +119,8 @@ class TargetBucket:
             return await self._create()
         if entry.type != "directory":
             return "raftfs has a file of that name"
+        if has_listing_acl(self._path, entry.public, entry.metadata) and not self._run.skips(self._source.name, "acl"):
+            return "it is skipped, because its ACL in raftfs lets anyone list it; remove that, or pass --skip acl"
         self._exists = True
         receipt = _decode_receipt(entry.metadata.get(_RECEIPT_KEY, ""))
         if receipt is not None and receipt.source == self._receipt.source:

@@ -137,7 +137,7 @@ FIELDS_BY_TABLE_ROW = {
         ("API (tree|history|version) .*", r".*(\.author\..*|\.moved_by\..*|created.ms|names_changed_ms)"),
         ("API tree .*", r".*\.metadata\.s3:(folder|type)"),
         ("API tree .*", r".*\.modified_ms"),  # S3 shows those of the files
-        ("mount renamed", "mtime_ns"),
+        ("mount renamed(/empty)?", "mtime_ns"),
     ],
     "Credentials": [
         ("API (bindings|people|tokens|shares|whoami .*|file as .*|link .*)", ".*"),

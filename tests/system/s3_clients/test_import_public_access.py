@@ -11,6 +11,7 @@ from aiohttp import web
 
 from raftfs import Client, LocalCluster
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.common.buckets import LISTING_MARK
 from raftfs.copying.migration.target_bucket import _digest
 from tests.support.http_requests import send
 from tests.support.scripted_server import ScriptedServer
@@ -123,6 +124,17 @@ def test_acl_that_an_earlier_release_imported_is_revoked(
     assert "it differs in raftfs" in migration.differences["(acl)"]
     migration.run()
     assert readable() == ["folder/", "public"]
+
+
+def test_no_key_is_copied_into_a_bucket_that_anyone_can_list(store: AclStore, migration: Migration, fs: Client) -> None:
+    migration.run()
+    with fs.transaction() as tx:
+        tx.set_metadata(f"/{migration.bucket}", LISTING_MARK)
+        tx.set_public(f"/{migration.bucket}")
+    for options in ({"dry_run": True}, {}):
+        assert migration.run(**options).listed == 0
+        assert "lets anyone list it" in migration.differences[""]
+    assert migration.run(skip=["acl"]).listed == len(store.acls)
 
 
 @pytest.mark.parametrize("kind", ["policy", "acl", "directory", "root"])
