@@ -12,7 +12,10 @@ from typing import Any
 
 import pytest
 
-from raftfs import LocalCluster, limits
+from raftfs import LocalCluster, errors, limits
+from raftfs.client import Slice
+from raftfs.copying.replication.bucket import Bucket
+from tests.copying.replication.bucket_targets import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source  # noqa: F401
 from tests.support.http_requests import send
 from tests.support.stages import quick_first
 from tests.system.s3_clients.migrations import ODD_KEYS, Migration, changes, gateway  # noqa: F401
@@ -21,13 +24,22 @@ from tests.system.s3_clients.stores import Store, running_store
 
 # ruff: noqa: F811
 
+CHUNK = limits.CHUNK_BYTES
 PART_BYTES = 5 * 1024 * 1024
 CORS_RULES = [{"AllowedMethods": ["GET"], "AllowedOrigins": ["https://app.example.org"], "MaxAgeSeconds": 60}]
 LIFECYCLE = {"Rules": [{"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "tmp/"}, "Expiration": {"Days": 30}}]}
-STORES = ["minio", "aws", "seaweedfs", "moto", "garage", "ceph", "backblaze"]
 
 
-@pytest.fixture(scope="module", params=quick_first(2, STORES))
+def with_stores(*names: str) -> pytest.MarkDecorator:
+    """All but the first are deep."""
+    return pytest.mark.parametrize("store", quick_first(1, names), indirect=True)
+
+
+each_source = with_stores("aws", "minio", "seaweedfs", "moto", "ceph", "backblaze", "garage")
+each_target = with_stores("minio", "aws", "seaweedfs", "moto", "ceph", "backblaze")
+
+
+@pytest.fixture(scope="module")
 def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -59,6 +71,7 @@ def put_in_parts(migration: Migration, key: str, parts: list[bytes], **checksum:
 # Import
 
 
+@each_source
 def test_import_copies_versions_and_settings(store: Store, migration: Migration, cluster: LocalCluster) -> None:
     s3 = migration.old
     bucket = migration.bucket
@@ -94,6 +107,7 @@ def test_import_copies_versions_and_settings(store: Store, migration: Migration,
     assert statuses == [200 if store.has_versions else 403, 403]
 
 
+@each_source
 def test_import_stores_no_corrupt_data(store: Store, migration: Migration) -> None:
     def corrupt(request: Request, forward: Forward) -> Response:
         response = forward(request)
@@ -112,6 +126,7 @@ def test_import_stores_no_corrupt_data(store: Store, migration: Migration) -> No
     assert ["does not match its" in reason for reason in migration.differences.values()] == [True] * 6
 
 
+@each_source
 def test_dry_run_and_repeated_import_download_nothing(store: Store, migration: Migration) -> None:
     requests = list[Request]()
 
@@ -131,7 +146,7 @@ def test_dry_run_and_repeated_import_download_nothing(store: Store, migration: M
     assert [one for one in requests if one.is_download or one.parameters & {"partNumber", "attributes"}] == []
 
 
-@pytest.mark.parametrize("store", quick_first(1, ["aws", "moto"]), indirect=True)
+@with_stores("aws", "moto")
 def test_archived_objects_are_reported(store: Store, migration: Migration) -> None:
     storage_class = {"StorageClass": "GLACIER"} if store.name == "moto" else {}
     migration.put("archive/small", **storage_class)
@@ -144,6 +159,7 @@ def test_archived_objects_are_reported(store: Store, migration: Migration) -> No
 
 
 @pytest.mark.deep
+@each_source
 def test_import_follows_changes_of_unusual_keys(store: Store, migration: Migration) -> None:
     keys = [key for key in ODD_KEYS if key.isprintable() or store.name != "moto"]
     versions = [migration.put(key, b"" if key.endswith("/") else key.encode()) for key in keys]
@@ -155,3 +171,142 @@ def test_import_follows_changes_of_unusual_keys(store: Store, migration: Migrati
     assert changes(migration.run(delete=True)) == (1, 0, 1)
     migration.assert_settled()
     migration.assert_same_reads([version for version in versions if not version["Key"].endswith("/")])
+
+
+# Replication to a bucket
+
+
+@pytest.fixture(params=["plain", pytest.param("object lock", marks=pytest.mark.deep)])
+def target(store: Store, request: pytest.FixtureRequest) -> Iterator[Bucket]:
+    name = f"b{uuid.uuid4().hex}"
+    is_locked = request.param == "object lock"
+    store.s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=is_locked)
+    if is_locked:
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        configuration = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+        store.s3.put_object_lock_configuration(Bucket=name, ObjectLockConfiguration=configuration)
+    with Bucket(f"s3://{name}/copy", **store.options) as bucket:
+        yield bucket
+
+
+async def replicate(source, target, **options) -> None:
+    assert (await catch_up(source, target, **options)).left_out == {}
+    found, expected = await read_objects(target), await expected_objects(source)
+    assert [path for path in found.keys() | expected.keys() if found.get(path) != expected.get(path)] == []
+
+
+@each_target
+async def test_replication_uses_multipart_and_server_side_copies_and_repairs_differences(source, target):
+    data = random.Random(1).randbytes(4 * CHUNK + 5)
+    await source.write("/d/large", data, parents=True)
+    await source.write("/d/medium", data[1 : CHUNK + 2])
+    await replicate(source, target)
+    await source.rename("/d", "/e")
+    await source.copy("/e/medium", "/copy")
+    await replicate(source, target, rates=ONE_CHUNK_ONLY)  # so the provider must copy
+    await source.compose("/e/large", [Slice("/e/large", 0, 4 * CHUNK), b"other end"])
+    await replicate(source, target, rates=ONE_CHUNK_ONLY)
+    head = await target.head("copy/copy")
+    await target.call(
+        "put_object",
+        Key="copy/copy",
+        Body=data[: CHUNK + 1],
+        Metadata=head["Metadata"],
+        ContentType=head["ContentType"],
+    )
+    intact = (await target.head("copy/e/large"))["ETag"]
+    await replicate(source, target, compare=True)
+    assert (await target.head("copy/e/large"))["ETag"] == intact
+
+
+@each_target
+async def test_headers_and_tags_are_stored_in_the_form_of_s3(source, target, store):
+    headers = {
+        "s3:content-encoding": "gzip",
+        "s3:content-disposition": 'attachment; filename="a  b"',
+        "s3:expires": "Wed, 21 Oct 2037 07:28:00 GMT",
+        "user_key": "value",
+    }
+    await source.write("/page", bytes(70_000), metadata=headers | {"s3:tags": "a=b+c"})
+    for tags in ([{"Key": "a", "Value": "b c"}], []):
+        loses_tags = bool(tags) and not store.has_tags
+        assert list((await catch_up(source, target)).left_out) == (["/page"] if loses_tags else [])
+        head = await target.head("copy/page")
+        found = [
+            head["ContentEncoding"],
+            head["ContentDisposition"],
+            head["ExpiresString"],
+            head["Metadata"]["user_key"],
+        ]
+        assert found == list(headers.values())
+        if store.has_tags:
+            assert (await target.call("get_object_tagging", Key="copy/page"))["TagSet"] == tags
+        await source.set_metadata("/page", {"s3:tags": None})
+
+
+@each_target
+async def test_the_marker_keeps_one_old_version(source, store):
+    s3 = store.s3
+    s3.create_bucket(Bucket="versioned")
+    s3.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+    with Bucket("s3://versioned", **store.options) as bucket:
+        for number in range(3):
+            await source.write("/.raftfs-follow.json.other", bytes([number]))
+            await catch_up(source, bucket)
+    keys = [one["Key"] for one in s3.list_object_versions(Bucket="versioned")["Versions"]]
+    assert keys == [".raftfs-follow.json"] * 2 + [".raftfs-follow.json.other"] * 3
+
+
+@each_target
+async def test_unusual_names_log_rotation_and_type_changes_are_replicated(source, target):
+    names = ["a b+c%20", "ü?#&=;", "'\"<>", " space ", "dot.", "~*:|", "😀"]
+    for number, name in enumerate(names):
+        await source.write(f"/{name}/{name}", bytes([number]) * 70_000, parents=True, metadata={"n": str(number)})
+        await source.write(f"/log.{number}", bytes([number]) * 70_000)
+    await source.mkdir("/empty")
+    await source.write("/file", b"")
+    await replicate(source, target)
+    for number, name in reversed([*enumerate(names)]):
+        await source.rename(f"/{name}", f"/{name}2")
+        await source.rename(f"/log.{number}", f"/log.{number + 1}")
+    await replicate(source, target)
+    await source.remove("/file")
+    await source.write("/file/inside", b"x", parents=True)
+    await source.rmdir("/empty")
+    await source.write("/empty", b"x")
+    assert (await catch_up(source, target)).left_out == {}
+    for key in ("copy/empty", "copy/file/inside"):  # MinIO does not list keys below a name that has old versions
+        assert (await target.call("get_object", Key=key))["Body"] == b"x"
+
+
+@each_target
+async def test_files_that_the_server_rejects_do_not_block_other_files(source, target, store):
+    difficult = {
+        "/tagged": {f"field{number:02}": "v" * 85 for number in range(20)},
+        "/line\nbreak\x01": {},
+        "/blank/ /name": {},
+        "/dots/.. /x": {},
+        "/" + "é" * 127: {},
+    }
+    difficult["/back\\slash"] = {}
+    await source.write("/back/slash", b"other", parents=True)
+    await source.write("/parts", b"x", metadata={"s3:partsums": "A" * 2040})
+    for path, metadata in difficult.items():
+        await source.write(path, b"x", metadata=metadata, parents=True)
+    await source.write("/last", b"x")
+    left_out = (await catch_up(source, target)).left_out
+    assert left_out.keys() <= difficult.keys()
+    for path in {*difficult, "/parts", "/last"} - left_out.keys():
+        assert (await target.call("get_object", Key=f"copy{path}"))["Body"] == b"x"
+    assert (await target.call("get_object", Key="copy/back/slash"))["Body"] == b"other"
+    for path in difficult:
+        await source.remove("/" + path.split("/")[1], recursive=True)
+    await source.set_metadata("/parts", {"s3:partsums": None})
+    await replicate(source, target)
+
+
+@with_stores("minio")
+async def test_wrong_secret_ends_the_replication(source, target, store):
+    options = store.options | {"aws_secret_access_key": "wrong"}
+    with Bucket(target.url, **options) as denied, pytest.raises(errors.Forbidden):
+        await catch_up(source, denied)
