@@ -151,7 +151,8 @@ class CreateBackup(Action):
             directory = episode.backup.directory  # incremental
         for snapshot in episode.site.fs.snapshots.list():  # restores create them, and they would only take time
             episode.site.fs.snapshots.delete(snapshot.name)
-        episode.site.command("backup", "create", directory, "--recipient", deployment.backup_recipient, "-q").expect()
+        options = ("--recipient", deployment.backup_recipient, "--no-former-versions", "-q")
+        episode.site.command("backup", "create", directory, *options).expect()
         episode.backup = Backup(directory, deepcopy(episode.model))
 
 
