@@ -110,9 +110,8 @@ async def create_tar(
     stream = cast("IO[bytes]", stream)
     defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     started_s = time.monotonic()
-    done = await _write_tar(
-        client, stream, where, BackupOptions(recipients, secrets, former_versions, report, concurrency)
-    )
+    options = BackupOptions(recipients, secrets, former_versions, report, concurrency)
+    done = await _write_tar(client, stream, where, options)
     raise_if_incomplete(done)
     await report_backup(client, done.backup, "a tar stream", started_s, defer_report)
     return done
@@ -147,10 +146,9 @@ async def create_tar_file(
     defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     path = local_backup_path(path)
     started_s = time.monotonic()
+    options = BackupOptions(recipients, secrets, former_versions, report, concurrency)
     with translate_disk_full_error(path), create_file_exclusively(path) as stream:
-        done = await _write_tar(
-            client, stream, str(path), BackupOptions(recipients, secrets, former_versions, report, concurrency)
-        )
+        done = await _write_tar(client, stream, str(path), options)
     raise_if_incomplete(done)
     await report_backup(client, done.backup, path, started_s, defer_report)
     return done
