@@ -146,7 +146,7 @@ async def test_standby_gets_all_that_is_left_of_random_changes(cluster, sites, s
     rng = random.Random(seed)
     roots = ("/a/a", "/b") if seed % 3 == 2 else ("/",)
     await target.admin.cluster.set_settings({"history_versions": 1000})
-    await catch_up(sites, roots)
+    await catch_up(sites, roots, without=["settings"])
     trees = {}
     for number in range(120):
         trees[await source.revision()] = await read_tree(source, roots)

@@ -43,7 +43,7 @@ async def test_standby_matches_the_source_at_every_marker_under_random_changes(s
 
     for pause_s in (0.02, 0.0):
         await change(60, 0)  # while no replicator runs
-        async with replicating(sites, tops):
+        async with replicating(sites, tops, without=["settings"]):
             await change(50, pause_s)
             for root in ("/a", "/a/a"):  # ``replicating`` needs directories at these paths
                 with suppress(errors.NotFound, errors.IsADirectory, errors.NotADirectory):

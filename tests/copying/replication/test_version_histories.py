@@ -230,7 +230,7 @@ async def test_a_lock_that_the_standby_rejects_is_reported_and_retried(sites):
     await source.admin.retention.enable("/worm", "compliance", days=30)
     await write_history(source, "/worm/file")
     await target.admin.cluster.set_settings({"retention_days_max": 1})
-    await catch_up(sites)
+    await catch_up(sites, extras=[])
     assert await left_out(target) == {"version": 3, "object lock configuration": 1, "cluster setting": 1}
     assert len((await read_histories(target))["/worm/file"]) == 4
     await catch_up(sites, extras=["settings"])
