@@ -50,7 +50,6 @@ from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.stamps import record_stamps
 from raftfs.client.isolation import require_not_blocked
 from raftfs.client.options import DefaultDeadline, check_duration
-from raftfs.common.http import header_names
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult
@@ -86,6 +85,7 @@ from raftfs.errors import (
     UnknownOutcome,
     set_filenames,
 )
+lazy from raftfs.common.http import header_names
 
 CLIENT_SHORTCUT_S_MAX: Final = 0.5  # time without progress before a client queries its endpoints for the new leader
 CLIENT_SHORTCUT_IDLE_S: Final = 2.0  # the same for large bodies and transactions, which a busy disk may delay
