@@ -52,9 +52,8 @@ async def test_standbys_with_one_name_have_their_own_reports(clusters):
     assert [one.target for one in (await read_status(site)).lags] == [second]
 
 
-async def test_a_persistent_error_is_logged_and_reported_and_ends_a_limited_run(
-    source, target, provider, caplog, monkeypatch
-):
+@pytest.mark.deep  # it waits for the run to give up
+async def test_a_persistent_error_is_logged_and_reported_and_ends_a_limited_run(source, target, provider, caplog):
     def reject_writes(request: S3Request) -> None:
         if request.method == "PUT":
             raise S3Rejection(409, "OperationAborted")
@@ -62,7 +61,6 @@ async def test_a_persistent_error_is_logged_and_reported_and_ends_a_limited_run(
     await catch_up(source, target)
     await source.write("/f", b"x")
     provider.rule = reject_writes
-    monkeypatch.setattr(retry_loop, "GIVE_UP_S", 0)
     with pytest.raises(errors.Unavailable, match="OperationAborted"):
         await catch_up(source, target)
     assert "will be retried: s3://copy: An error occurred (OperationAborted)" in caplog.text
@@ -74,10 +72,10 @@ async def test_a_persistent_error_is_logged_and_reported_and_ends_a_limited_run(
     assert provider.files == {"/f": b"x"}
 
 
-async def test_a_limited_run_takes_over_from_a_replicator_that_hangs(sites, caplog, monkeypatch):
+@pytest.mark.deep  # it waits for the run to give up
+async def test_a_limited_run_takes_over_from_a_replicator_that_hangs(sites, caplog):
     await sites[0].write("/f", b"x")
     await sites[1].leases.acquire(retry_loop.REPLICATOR_LEASE, ttl_s=600)
-    monkeypatch.setattr(retry_loop, "GIVE_UP_S", 0)
     await standby_checker.catch_up(sites)
     assert "waiting, because another replicator is active" in caplog.text
     assert await sites[1].read("/f") == b"x"
