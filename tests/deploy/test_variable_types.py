@@ -295,6 +295,29 @@ def test_proxy_settings_reach_nodes_and_frontends(made: dict[str, dict[str, str]
 
 
 @pytest.mark.cluster
+def test_nodes_get_the_backup_key_of_the_playbooks_unless_the_inventory_has_one(tmp_path: Path) -> None:
+    (tmp_path / "backup_secrets.pub").write_text(f"{RECIPIENT}\n")
+    given = {
+        "default": {},
+        "variable": {"raftfs_backup_recipients": ["age1own"]},
+        "setting": {"raftfs_node_settings": {"backup_recipients": ["age1own"]}},
+    }
+    hosts = {name: {"raftfs_tls_dir": str(tmp_path), **values} for name, values in given.items()}
+    node = f"lookup('ansible.builtin.template', '{ROLES / TEMPLATES[0]}')"
+    content = "{{ {'node': " + node + ", 'needs_key': raftfs_tls_needs.needs_backup_key} | to_json }}"
+    tasks = [
+        {"ansible.builtin.include_vars": str(ROLES / "raftfs_tls/vars/main.yml")},
+        {"ansible.builtin.copy": {"content": content, "dest": f"{tmp_path}/{{{{ inventory_hostname }}}}.json"}},
+    ]
+    output = play(tmp_path, hosts, tasks)
+    for name in given:
+        assert (tmp_path / f"{name}.json").exists(), output
+        found = json.loads((tmp_path / f"{name}.json").read_text())
+        assert found["needs_key"] is (name == "default")
+        assert tomllib.loads(found["node"])["backup_recipients"] == [RECIPIENT if name == "default" else "age1own"]
+
+
+@pytest.mark.cluster
 def test_backup_recipients_reach_the_nodes(made: dict[str, dict[str, str]]) -> None:
     assert tomllib.loads(made["off"]["node.toml.j2"])["backup_recipients"] == [RECIPIENT]
 
