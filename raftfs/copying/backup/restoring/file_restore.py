@@ -209,11 +209,12 @@ class FileRestore:
         self._job.written += len(missing)
 
     async def _restore_entry(self, pair: BackupClusterPair, item: EntryLine) -> None:
+        """Raises Conflict if another client has changed the entry since ``pair`` was read."""
         try:
-            if isinstance(item, DirectoryLine):
-                await self._restore_directory(pair, item)
-            else:
-                await self._restore_file(pair, item)
+            await self._client._commit(await run_in_thread(self._build_transaction, [(pair, item)]))
+        except (AlreadyExists, PreconditionFailed) as error:
+            detail = f"{pair.path} was changed by another client during the restore: {error.detail}"
+            raise Conflict(detail, outcome="not_applied") from None
         except CorruptData, NotFound:
             # The cluster can raise these errors, too. Only a fault of the backup lets the restore continue.
             chunks = item.chunks if isinstance(item, FileLine) else []
@@ -249,7 +250,7 @@ class FileRestore:
         return True
 
     def _build_transaction(self, batch: _Batch) -> Transaction:
-        """Return the writes of ``_restore_directory`` and ``_restore_file`` as one transaction. Blocks."""
+        """Blocks."""
         tx = Transaction()
         for pair, item in batch:
             existing = pair.in_cluster
@@ -270,42 +271,12 @@ class FileRestore:
                     metadata=item.metadata,
                     parents=True,
                 )
+                # A replaced file would keep its owner and mode.
                 changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
                 changes |= restated_checksums(item.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
         return tx
-
-    async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
-        if pair.in_cluster is None:
-            await self._client.mkdir(pair.path, parents=True, exist_ok=True)
-        if changes := _directory_metadata_changes(pair.path, item, pair.in_cluster):
-            await self._client.set_metadata(pair.path, changes)
-
-    async def _restore_file(self, pair: BackupClusterPair, item: FileLine) -> None:
-        """Write a file from the backup. Raises Conflict if another client has changed it since ``pair`` was read."""
-        existing = pair.in_cluster
-        data: BackupFileBody | bytes = BackupFileBody(self._chunk_reader, item.chunks)
-        if item.size <= limits.BUFFERED_BODY_BYTES_MAX:
-            data = await run_in_thread(self._chunk_reader.read_all, item.chunks)
-        try:
-            written = await self._client.write(
-                pair.path,
-                data,
-                if_absent=existing is None,
-                if_match=None if existing is None else existing.revision,
-                content_type=item.content_type,
-                metadata=item.metadata,
-                parents=True,
-            )
-            changes = undo_inherited(item.metadata, written.metadata)  # a replaced file keeps its owner and mode
-            changes |= restated_checksums(item.metadata, written.metadata)
-            if changes:
-                tx = Transaction()
-                tx.set_metadata(pair.path, changes, if_match=written.revision)
-                await self._client._commit(tx)
-        except (AlreadyExists, PreconditionFailed) as error:
-            raise _changed_during_restore(pair.path, error) from None
 
     async def _restore_directory_times(self, root: Root, started: StoreRevision) -> None:
         """Set the mtimes again that the restore has set and then outdated, by adding entries to the directories."""
@@ -379,10 +350,6 @@ async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLim
         batch_bytes += size
     if batch:
         yield batch
-
-
-def _changed_during_restore(path: str, error: RaftfsError) -> Conflict:
-    return Conflict(f"{path} was changed by another client during the restore: {error.detail}", outcome="not_applied")
 
 
 def _entry_bytes(pair: BackupClusterPair, item: EntryLine) -> int:
