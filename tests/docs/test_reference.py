@@ -140,8 +140,8 @@ def unexported_types(names: Iterable[str]) -> set[Any]:
 
 def test_types_of_annotations_can_be_imported_from_raftfs() -> None:
     assert unexported_types(raftfs.__all__) == UNEXPORTED_TYPES
-    left = {*raftfs.__all__} - {"Entry", "Change", "Consistency"}
-    assert unexported_types(left) - UNEXPORTED_TYPES == {raftfs.Entry, raftfs.Change, raftfs.Consistency}
+    left = {*raftfs.__all__} - {"Entry", "AuthorChange", "Consistency"}
+    assert unexported_types(left) - UNEXPORTED_TYPES == {raftfs.Entry, raftfs.AuthorChange, raftfs.Consistency}
 
 
 def untested_claims(text: str) -> list[str]:

@@ -91,7 +91,8 @@ class _Scan:
     def _add_import(self, path: str, alias: ast.alias) -> None:
         if not path.startswith("raftfs"):
             self.imported.update(path.split("."))
-            self._foreign_roots.add(alias.asname or alias.name.partition(".")[0])
+            if path != "abc.ABC":  # it has no methods to override
+                self._foreign_roots.add(alias.asname or alias.name.partition(".")[0])
 
 
 def foreign_private_names(sources: dict[str, str]) -> Iterator[tuple[str, str]]:

@@ -11,7 +11,7 @@ from blake3 import blake3
 
 from raftfs.client.export_pages import TreeEntry
 from raftfs.common.disk.file_attributes import MTIME, OWNERSHIP, S3_SUMS, time_text
-from raftfs.interfaces.s3.protocol.attributes import encode_header_value, encode_standard_header
+from raftfs.common.protocol.header_values import encode_header_value, encode_standard_header
 
 _DIGEST_KEY: Final = "raftfs-digest"
 _OVERFLOW_KEY: Final = "raftfs-metadata"  # holds, as JSON, the metadata that is not valid in a header

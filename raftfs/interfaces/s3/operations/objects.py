@@ -10,6 +10,7 @@ from raftfs.common.http import Response
 from raftfs.common.http.conditions import ByteRange, has_conditions, if_range_matches, parse_byte_range_leniently
 from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
+from raftfs.common.protocol.header_values import encode_standard_header
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
@@ -103,7 +104,7 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
     if request.query_text and not _RESPONSE_OVERRIDES.keys().isdisjoint(request.query):
         for parameter, name in _RESPONSE_OVERRIDES.items():
             if value := request.query.get(parameter):
-                headers[name] = attributes.encode_standard_header(name, value)
+                headers[name] = encode_standard_header(name, value)
     headers |= settings.version_header(entry)
     headers |= settings.encryption_header
     if settings.lifecycle.version and not (isinstance(entry, Version) and entry.until is not None):

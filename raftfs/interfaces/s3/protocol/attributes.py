@@ -6,7 +6,7 @@ stored with the file's size and are valid only while the size is unchanged.
 """
 
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
@@ -16,6 +16,7 @@ from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY
 from raftfs.common.http.proxies import Headers
 from raftfs.common.protocol import object_metadata
+from raftfs.common.protocol.header_values import encode_header_value, encode_standard_header
 from raftfs.common.protocol.key_listing import KeyListingEntry
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry
 from raftfs.interfaces.s3.protocol import checksums
@@ -41,7 +42,6 @@ _AWS_CHUNKED_PATTERN: Final = re.compile(
 _USER_META_PREFIX: Final = "x-amz-meta-"
 _USER_META_BYTES_MAX: Final = 2048
 _HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
-_CONTROL_CHARACTER_PATTERN: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _STORED_HEADERS: Final = (
     "Cache-Control",
     "Content-Disposition",
@@ -281,18 +281,3 @@ def stored_headers(metadata: Mapping[str, str]) -> dict[str, str]:
     """Return an object's user metadata and stored headers by header name, without encoding their values."""
     found = {_USER_META_PREFIX + key: value for key, value in metadata.items() if _HEADER_NAME_PATTERN.fullmatch(key)}
     return found | {name: metadata[key] for name, key in _STORED_HEADER_KEYS if metadata.get(key)}
-
-
-def encode_standard_header(name: str, text: str) -> str:
-    """Return ``text`` as the value of the header ``name``. Browsers read the file name in a Content-Disposition as
-    UTF-8, but would not find its type and parameters inside an RFC 2047 word."""
-    if name == "Content-Disposition" and _CONTROL_CHARACTER_PATTERN.search(text) is None:
-        return text
-    return encode_header_value(text)
-
-
-def encode_header_value(text: str) -> str:
-    """Return ``text`` as a header value, encoded according to RFC 2047 unless it is printable ASCII."""
-    if text.isascii() and text.isprintable():
-        return text
-    return f"=?UTF-8?B?{b64encode(text.encode()).decode()}?="
