@@ -4,11 +4,11 @@ One log entry revokes them all, so that a thief cannot replace them faster than 
 numbers of tokens, shares and bindings bound its work. Temporary keys end with their parents, without being deleted.
 """
 
-import json
 import sqlite3
 
 from raftfs.common import paths, permissions
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, encode_lineage, person_ancestor_id
+from raftfs.server.state.access.shares import revoke_shares
 from raftfs.server.state.access.tokens import decode_grants, load_token, revoke_tokens_by_id
 from raftfs.server.state.commands import Ancestor, Grant, Person
 
@@ -27,9 +27,9 @@ def revoke_descendants(db: sqlite3.Connection, ancestor_id: str, grants: list[Gr
     ).fetchall()
     tokens = [token for token, stored in rows if is_unlimited or _administers(grants, decode_grants(stored))]
     rows = db.execute("SELECT id, path FROM share WHERE instr(lineage, ?)", (pattern,)).fetchall()
-    shares = [(share,) for share, path in rows if is_unlimited or permissions.allows(grants, "publish", path)]
+    shares = [share for share, path in rows if is_unlimited or permissions.allows(grants, "publish", path)]
     revoke_tokens_by_id(db, tokens)
-    db.executemany("DELETE FROM share WHERE id = ?", shares)
+    revoke_shares(db, shares)
     return len(tokens) + len(shares) + (_delete_bindings(db, pattern) if is_unlimited else 0)
 
 
@@ -66,7 +66,7 @@ def revoke_shares_of_former_tokens(db: sqlite3.Connection, person: Person) -> in
         (ancestor_pattern(person_id),),
     )
     shares = [share for share, stored in rows if _nearest_person(decode_lineage(stored)) == person_id]
-    db.execute("DELETE FROM share WHERE id IN (SELECT value FROM json_each(?))", (json.dumps(shares),))
+    revoke_shares(db, shares)
     return len(shares)
 
 

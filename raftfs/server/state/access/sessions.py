@@ -21,7 +21,7 @@ from raftfs.server.state.access.descendants import (
     revoke_shares_of_former_tokens,
 )
 from raftfs.server.state.access.link_endings import find_links_of_person
-from raftfs.server.state.access.shares import delete_shares
+from raftfs.server.state.access.shares import delete_shares, revoke_shares
 from raftfs.server.state.access.tokens import (
     check_person,
     delete_obsolete_tokens,
@@ -126,12 +126,16 @@ class SessionCommandHandler:
         if has_lineage and with_tokens:
             remember_person_of_shares(self._db, person)
         if with_shares:  # those of an ordinary token that the person created share the fate of that token
-            revoked += self._db.execute(
-                "DELETE FROM share WHERE id IN (SELECT key FROM owner WHERE kind = 'share' AND CASE WHEN owner.token IN"
+            rows = self._db.execute(
+                "SELECT id FROM share WHERE id IN (SELECT key FROM owner WHERE kind = 'share'"
+                " AND CASE WHEN owner.token IN"
                 " (SELECT id FROM token WHERE token.kind IS NULL AND provider = ? AND subject = ?) THEN ?"
                 " ELSE account = ? END)",
                 (*values, person_account(person)),
-            ).rowcount
+            )
+            shares = [share for (share,) in rows]
+            revoke_shares(self._db, shares)
+            revoked += len(shares)
         if self._meta.format >= Since.LINKS_END_WITH_TOKEN:
             links = find_links_of_person(self._db, person_account(person))
             delete_shares(self._db, links)

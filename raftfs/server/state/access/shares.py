@@ -10,7 +10,7 @@ outlive the access that it describes.
 """
 
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -31,11 +31,17 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables import namespace
 
 _ANONYMOUS_WRITES: Final = ("put", "delete", "abort-uploads", "list-parts", "list-uploads")
 _policy_decoder: Final = msgspec.msgpack.Decoder(BucketPolicy)
+
+
+class _PolicyDocument(msgspec.Struct, omit_defaults=True, rename={"statements": "Statement", "version": "Version"}):
+    statements: list[dict[str, Any]] | dict[str, Any]
+    version: str | None = None
 
 
 def select_shares(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Share]:
@@ -101,6 +107,33 @@ def has_shares_below(db: sqlite3.Connection, directory: str) -> bool:
         f" SELECT 1 FROM share INDEXED BY share_link_by_path WHERE digest IS NOT NULL AND {below} LIMIT 1"
     )
     return db.execute(query, {"top": directory.rstrip("/")}).fetchone() is not None
+
+
+def revoke_shares(db: sqlite3.Connection, ids: Sequence[int]) -> None:
+    """End shares together with their creator. A policy keeps its ``Deny`` statements, because their end would publish
+    what they hide."""
+    keeps_denials = active_format(db) >= Since.DENIED_READS
+    for share_id in ids:
+        found = select_shares(db, "id = ?", (share_id,)) if keeps_denials else []
+        denials = _only_denials(found[0].policy) if found else None
+        if denials is None:
+            db.execute("DELETE FROM share WHERE id = ?", (share_id,))
+        else:
+            db.execute("UPDATE share SET lists = 0, policy = ? WHERE id = ?", (_encode_policy(denials), share_id))
+
+
+def _only_denials(policy: BucketPolicy | None) -> BucketPolicy | None:
+    if policy is None:
+        return None
+    try:
+        document = msgspec.json.decode(policy.document, type=_PolicyDocument)
+    except msgspec.DecodeError:
+        return None  # no node can enforce it either
+    statements = document.statements if isinstance(document.statements, list) else [document.statements]
+    denials = [statement for statement in statements if statement.get("Effect") == "Deny"]
+    if not denials:
+        return None
+    return BucketPolicy(msgspec.json.encode(_PolicyDocument(denials, document.version)).decode(), [], [])
 
 
 def delete_shares(db: sqlite3.Connection, shares: Iterable[Share]) -> None:

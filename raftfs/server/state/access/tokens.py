@@ -21,7 +21,7 @@ from raftfs.server.state.access.access_policies import grants_of_user
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
 from raftfs.server.state.access.link_endings import end_links_of_tokens, hand_over_shares
-from raftfs.server.state.access.shares import shares_of_token
+from raftfs.server.state.access.shares import revoke_shares, shares_of_token
 from raftfs.server.state.commands import (
     AccountDetails,
     Ancestor,
@@ -441,13 +441,12 @@ class Tokens:
     def revoke(self, context: CommandContext, command: TokenRevoke) -> Result:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
         grants = load_token_grants(self._db, context.token)
-        ended = [(one.id,) for one in shares if not context.token or permissions.allows(grants, "writer", one.path)]
+        ended = [one.id for one in shares if not context.token or permissions.allows(grants, "writer", one.path)]
         # A session that revokes itself has signed out, and leaves its links as if it had expired.
         end_links_of_tokens(self._db, "name = ? AND NOT (id = ? AND kind IS 'session')", (command.name, context.token))
         if self._delete("name = ?", (command.name,)) == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
-        if ended:
-            self._db.executemany("DELETE FROM share WHERE id = ?", ended)
+        revoke_shares(self._db, ended)
         return Result(Code.OK, self._meta.revision)
 
     def _find_s3_secret(self, name: str) -> str | None:

@@ -138,6 +138,20 @@ def test_revoking_the_shares_of_a_bucket_keeps_its_denials(site: Site) -> None:
     assert site.readable() == OPEN
 
 
+@pytest.mark.parametrize("option", ["shares", "descendants"])
+def test_revoking_the_author_of_a_policy_keeps_only_its_denials(site: Site, option: str) -> None:
+    name = f"{site.bucket}-author"
+    token = site.fs.admin.tokens.create(name, [f"writer:/{site.bucket}"])
+    with raftfs.connect(site.fs.options.endpoints[0], token=token) as author:
+        author.buckets.set_policy(site.bucket, with_denial(site.bucket, EVERYTHING, DENIAL))
+    site.fs.admin.tokens.revoke(name, **{option: True})
+    assert site.readable() == set()
+    site.publish("acl")
+    assert site.readable() == OPEN
+    statements = json.loads(site.s3.get_bucket_policy(Bucket=site.bucket)["Policy"])["Statement"]
+    assert {statement["Effect"] for statement in statements} == {"Deny"}
+
+
 def test_a_denial_cannot_expire_with_its_token(site: Site) -> None:
     token = site.fs.admin.tokens.create(f"{site.bucket}-short", [f"writer:/{site.bucket}"], expires_s=3600)
     with raftfs.connect(site.fs.options.endpoints[0], token=token) as short_lived:
