@@ -15,6 +15,7 @@ from raftfs.common.http.response import PROBLEM_CONTENT_TYPE
 from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.common.thread_pool import to_thread
 from raftfs.models import Problem
+from raftfs.models.history import WatchEvent
 from raftfs.server.api.protocol.body_constraints import add_constraints
 from raftfs.server.api.protocol.operations import (
     ApiOperation,
@@ -175,6 +176,7 @@ class _ComponentSchemas:
     def __init__(self, declared: Iterable[ApiOperation]) -> None:
         # A dict preserves the order of the routes, which makes the document deterministic.
         used: dict[tuple[type[BaseModel], JsonSchemaMode], None] = {(Problem, "serialization"): None}
+        used[WatchEvent, "serialization"] = None  # the data of server-sent events, for which no route has a schema
         for one in declared:
             used |= {(body, "validation"): None for body in one.body if isinstance(body, type)}
             contents = (spec.content for spec in one.responses.values())
