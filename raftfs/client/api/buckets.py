@@ -7,7 +7,6 @@ from typing import TypedDict, Unpack
 
 from raftfs import models
 from raftfs.client.api.namespace import Namespace, call
-from raftfs.client.api.shares import Shares
 from raftfs.client.http.encoding import named_target, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.common import buckets as stored
@@ -17,6 +16,7 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.models.validation import build_model
+lazy from raftfs.client.api.shares import Shares
 
 # A TypedDict evaluates its annotations at once, which would import the models. An alias is evaluated on first use.
 type AnyCorsRule = models.buckets.CorsRule | stored.CorsRule

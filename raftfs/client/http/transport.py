@@ -64,7 +64,7 @@ from raftfs.common.outgoing.retry_rule import (
 )
 from raftfs.common.outgoing.sessions import CONNECT_ERRORS, NodeResponse
 from raftfs.common.outgoing.uploads import parse_upload_offset
-from raftfs.common.protocol.headers import GRANTS_DIGEST
+from raftfs.common.protocol.headers import AUTH, AUTH_REQUIRED, GRANTS_DIGEST
 from raftfs.common.protocol.misses import parse_miss, with_miss
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
 from raftfs.common.protocol.routes import ROUTES, Delivery
@@ -85,7 +85,6 @@ from raftfs.errors import (
     UnknownOutcome,
     set_filenames,
 )
-lazy from raftfs.common.http import header_names
 
 CLIENT_SHORTCUT_S_MAX: Final = 0.5  # time without progress before a client queries its endpoints for the new leader
 CLIENT_SHORTCUT_IDLE_S: Final = 2.0  # the same for large bodies and transactions, which a busy disk may delay
@@ -316,7 +315,7 @@ class Transport:
         # Request the bytes as they are stored: a compressed response would break ranges and lengths.
         headers = {"Accept-Encoding": "identity", **request.headers}
         if self.channel.profile.requires_auth:
-            headers[header_names.AUTH] = header_names.AUTH_REQUIRED
+            headers[AUTH] = AUTH_REQUIRED
         if request.mutation:
             headers.setdefault("Idempotency-Key", make_key())
             if (claim := default_lease_claim()) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):

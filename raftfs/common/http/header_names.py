@@ -38,9 +38,9 @@ CLIENT: Final = "Raftfs-Client"
 """Set by a forwarder: the client's address, for the audit log. Trusted under the same condition as ``CERTIFICATE``."""
 PATH_PREFIX: Final = "Raftfs-Folder"
 """Set by a forwarder: the path prefix under which a reverse proxy exposes the API."""
-AUTH: Final = "Raftfs-Auth"
+AUTH: Final = headers.AUTH
 """Set to ``required`` by a forwarder or gateway if a request came from a network, so a node must authenticate it."""
-AUTH_REQUIRED: Final = "required"
+AUTH_REQUIRED: Final = headers.AUTH_REQUIRED
 HOST: Final = "Raftfs-Host"
 """Set by a forwarder together with ``Raftfs-Auth``: a host name that the forwarder does not recognise as its own."""
 

@@ -17,6 +17,9 @@ ENTRY_HEADERS: Final = {
 FILE_ID: Final = "Raftfs-File-Id"  # absent if equal to the revision of the contents
 NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
 
+AUTH: Final = "Raftfs-Auth"  # see ``http.header_names``
+AUTH_REQUIRED: Final = "required"
+
 LIBRARY_USER_AGENT: Final = "raftfs-python"
 
 META_PREFIX: Final = "Raftfs-Meta-"  # followed by a key of the entry's metadata
