@@ -155,11 +155,14 @@ def test_large_tree_is_copied_unless_that_loses_a_quota(prefix: Prefix) -> None:
 
 
 def test_writer_can_restore_and_retry_but_reader_cannot(prefix: Prefix) -> None:
+    statuses = {"reader": 403, "writer": 201}
+    create = prefix.fs.admin.tokens.create
+    tokens = {role: create(f"{role}-{prefix.bucket}", [f"{role}:{prefix.path}"]) for role in statuses}
     prefix.delete_in_bulk()
     body = json.dumps({"from": prefix.path}).encode()
-    for role, status in (("reader", 403), ("writer", 201)):
+    for role, status in statuses.items():
         name = f"{role}-{prefix.bucket}"
-        token = prefix.fs.admin.tokens.create(name, [f"{role}:{prefix.path}"])
+        token = tokens[role]
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json", "Idempotency-Key": name}
         for _ in range(2):
             assert send(prefix.fs.options.endpoints[0], "POST", "/v1/undelete", body, **headers).status == status
