@@ -61,7 +61,7 @@ from raftfs.server.service.work_budget import OverBudget, run_within_budget
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
-from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
+from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat, UploadState
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
 from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.reads.entries import open_version, read_object_lock, require_unambiguous, stat_path
@@ -197,11 +197,15 @@ class Files:
         it could commit the upload and read the file. Raises UploadNotFound."""
         path = normalize(path)
         age_ms = await self._read_gate.authorize_and_wait(path, read, "get,put")
-        with self._reader.transaction():
-            info = self._read_gate.build_read_info(self._reader, read, age_ms)
-            upload = self._reader.run_query(find_upload, name)
-            if upload is not None and not VisiblePast(self._reader, "get,put").includes_upload(upload):
-                upload = None
+
+        def find_visible_upload() -> tuple[UploadState | None, ReadInfo]:
+            with self._reader.transaction():
+                info = self._read_gate.build_read_info(self._reader, read, age_ms)
+                found = self._reader.run_query(find_upload, name)
+                is_visible = found is not None and VisiblePast(self._reader, "get,put").includes_upload(found)
+                return found if is_visible else None, info
+
+        upload, info = await when_cached(find_visible_upload)
         if upload is None or upload.path != path:
             raise UploadNotFound(f"there is no upload {name} to {path}: it was finished or aborted, or has expired")
         stat = Stat(path, False, inode=0, size=upload.offset, revision=FileRevision(0), created_ms=0, modified_ms=0)
