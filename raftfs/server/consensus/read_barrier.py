@@ -142,8 +142,4 @@ class ReadBarrier:
 
 
 def _no_quorum_error() -> Unavailable:
-    return Unavailable(
-        f"{NO_MAJORITY}, so there is no quorum; use consistency=stale to read this node's local state, which may be "
-        "out of date",
-        retry_after_s=1.0,
-    )
+    return Unavailable(f"{NO_MAJORITY}, so there is no quorum, and only stale reads are possible", retry_after_s=1.0)
