@@ -1,5 +1,6 @@
 // The entry point: connects the modules and starts the page.
 
+import {onPendingWrites} from "./api/client.js";
 import {addBucketsView} from "./buckets/view.js";
 import {Chart} from "./cluster/chart.js";
 import {onStatus, onStatusFailure, watchCluster} from "./cluster/status.js";
@@ -33,6 +34,7 @@ import {addShareAction} from "./admin/share_dialog.js";
 import {showStandbyState} from "./cluster/replication.js";
 import {offerToResumeUploads, startUploads} from "./uploads/controller.js";
 import {addView, pathUrl, startViews} from "./common/views.js";
+import {ignoreDoubleClicks} from "./common/waiting.js";
 
 const rates = new Rates();
 const charts = byId("charts");
@@ -56,6 +58,9 @@ onStatusFailure(() => {
   for (const chart of [requestChart, throughputChart, readLatencyChart, writeLatencyChart]) chart.push(null, null);
 });
 
+onPendingWrites(number => { byId("waiting").hidden = !number; });
+
+ignoreDoubleClicks();
 startShortcuts();
 startMenus();
 addShareAction();

@@ -3,8 +3,10 @@
 import {getJson, nextSignIn, request, session, storageKey, token} from "../api/client.js";
 import {homeDirectory, setPermissions} from "../api/permissions.js";
 import {canGenerateSecrets} from "../api/secrets.js";
+import {keepOpen} from "../common/dialogs.js";
 import {byId, escapeInvisible, make} from "../common/dom.js";
 import {notify} from "../common/notifications.js";
+import {actOnce} from "../common/waiting.js";
 import {finishSignIn, loadProviders, startSignIn} from "./single_sign_on.js";
 
 const SIGN_OUT_PROBLEM_KEY = storageKey("raftfs-sign-out-problem");
@@ -120,8 +122,8 @@ async function signOut() {
   onSignOut();
 }
 
-dialog.querySelector("form").addEventListener("submit", submitToken);
-dialog.addEventListener("cancel", event => event.preventDefault()); // the page is unusable without signing in
+dialog.querySelector("form").addEventListener("submit", actOnce(submitToken));
+keepOpen(dialog, true); // the page is unusable without signing in
 session.addEventListener("unauthorized", askToSignIn);
 session.addEventListener("login", onSignIn);
 session.addEventListener("logout", onSignOut);

@@ -7,7 +7,7 @@ const POLL_INTERVAL_MS = 3000;
 const TIMEOUT_S = 5; // without a leader, a node would wait much longer before it reports that
 
 /** Request a page's data, without retries, because the next reload follows soon. */
-export const fetchNow = (target, timeoutS = TIMEOUT_S) => getJson(target, {retryMs: 0, headers: {"Raftfs-Timeout": timeoutS}});
+export const fetchNow = (target, timeoutS = TIMEOUT_S) => getJson(target, {retryMs: 0, timeoutS});
 
 function describeError(error) {
   if (error.code === "no_such_route") return "This page is not available until all nodes run the current release.";

@@ -8,9 +8,14 @@ export const storageKey = name => BASE_PATH === "/" ? name : `${name} ${BASE_PAT
 
 const TOKEN_KEY = storageKey("raftfs-token");
 const RETRY_MS = 15000; // long enough for a leader election or a server restart
+const TIMEOUT_S = 15; // the servers' default
+const RESPONSE_MARGIN_S = 10; // a server that exceeds a request's timeout by this much is frozen or cut off
 
 /** An error with the server's message. `status` is 0 if there was no response. */
 export class ApiError extends Error {
+  outcome = null; // of a single attempt: "applied", "not_applied" or "unknown"
+  mayBeApplied = false; // the request was a write that has taken effect, or still can
+
   constructor(detail, status = 0, code = "") {
     super(detail);
     this.status = status;
@@ -70,30 +75,32 @@ export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
 /** Return a random ID. crypto.randomUUID is available only over TLS or on localhost. */
 const randomKey = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16)).join("-");
 
-async function fetchOnce(target, options) {
-  const sentToken = token.get();
-  let response;
+/** Like `fetch`, but throw ApiError if the response does not begin in time. */
+async function fetchInTime(target, {timeoutS = TIMEOUT_S, ...options}) {
+  const overdue = new AbortController();
+  const timer = setTimeout(() => overdue.abort(), 1000 * (timeoutS + RESPONSE_MARGIN_S));
   try {
-    response = await fetch(target, {...options, headers: {...options.anonymous ? {} : authHeaders(), ...options.headers}});
+    return await fetch(target, {...options, signal: AbortSignal.any([overdue.signal, options.signal].filter(Boolean))});
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    throw new ApiError("the server is not responding");
+    throw Object.assign(new ApiError("the server is not responding"), {outcome: "unknown"});
+  } finally {
+    clearTimeout(timer);
   }
+}
+
+async function fetchOnce(target, options) {
+  const sentToken = token.get();
+  const response = await fetchInTime(target, {...options, headers: {...options.anonymous ? {} : authHeaders(), ...options.headers}});
   if (response.ok) return response;
   const text = await response.text().catch(() => "");
   if (response.status === 401 && token.get() !== sentToken) return fetchOnce(target, options); // the user has signed in meanwhile
-  throw toApiError(response.status, response.headers.get("Raftfs-Error"), text);
+  const error = toApiError(response.status, response.headers.get("Raftfs-Error"), text);
+  error.outcome = response.headers.get("Raftfs-Outcome") ?? (response.status < 500 ? "not_applied" : "unknown"); // a proxy sends none
+  throw error;
 }
 
-/** Send a request and return the response, or throw ApiError. Transient errors are retried for `retryMs`, and passed to
- *  `onRetry`. Writes carry an idempotency key, so they are applied at most once. An `anonymous` request has no token. */
-export async function request(method, target, {json, body, headers, signal, onRetry, anonymous, cache = "no-store", retryMs = RETRY_MS} = {}) {
-  const options = {method, body, signal, cache, anonymous, headers: {...headers}};
-  if (json !== undefined) {
-    options.body = JSON.stringify(json);
-    options.headers["Content-Type"] = "application/json";
-  }
-  if (method !== "GET" && method !== "HEAD") options.headers["Idempotency-Key"] = randomKey();
+async function fetchWithRetries(target, options, retryMs, onRetry) {
   const deadline = Date.now() + retryMs;
   for (let backoffMs = 100; ; backoffMs = Math.min(backoffMs * 2, 2000)) {
     try {
@@ -106,6 +113,56 @@ export async function request(method, target, {json, body, headers, signal, onRe
   }
 }
 
+let pendingWrites = 0;
+const writeListeners = [];
+
+/** Call `listener` with the number of writes that await their response, whenever it changes. */
+export const onPendingWrites = listener => writeListeners.push(listener);
+
+function countWrites(change) {
+  pendingWrites += change;
+  for (const listener of writeListeners) listener(pendingWrites);
+}
+
+/** Send a write. If it fails, the error says whether any attempt may have been applied. */
+async function write(target, options, retryMs, onRetry) {
+  let wasUnknown = false;
+  countWrites(1);
+  try {
+    return await fetchWithRetries(target, options, retryMs, error => {
+      wasUnknown ||= error.outcome !== "not_applied";
+      onRetry?.(error);
+    });
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    // Other errors come after the idempotency key was looked up, so they also hold for the earlier attempts.
+    const isInconclusive = error.isTransient || [401, 403].includes(error.status);
+    const isUnknown = error.outcome === "unknown" || (wasUnknown && isInconclusive);
+    error.mayBeApplied = isUnknown || error.outcome === "applied";
+    if (isUnknown) error.message = `the outcome is unknown, so check it before you try again (${error.message})`;
+    throw error;
+  } finally {
+    countWrites(-1);
+  }
+}
+
+/** Send a request and return the response, or throw ApiError. Transient errors are retried for `retryMs`, and passed to
+ *  `onRetry`. Writes carry an idempotency key, so they are applied at most once. `isRead` marks a POST that changes
+ *  nothing. An `anonymous` request has no token. */
+export async function request(method, target, {
+  json, body, headers, signal, onRetry, anonymous, timeoutS, cache = "no-store", retryMs = RETRY_MS, isRead = ["GET", "HEAD"].includes(method),
+} = {}) {
+  const options = {method, body, signal, cache, anonymous, timeoutS, headers: {...headers}};
+  if (json !== undefined) {
+    options.body = JSON.stringify(json);
+    options.headers["Content-Type"] = "application/json";
+  }
+  if (timeoutS) options.headers["Raftfs-Timeout"] = timeoutS;
+  if (isRead) return fetchWithRetries(target, options, retryMs, onRetry);
+  options.headers["Idempotency-Key"] = randomKey();
+  return write(target, options, retryMs, onRetry);
+}
+
 export const getJson = async (target, options) => (await request("GET", target, options)).json();
 
-export const postJson = async (target, json) => (await request("POST", target, {json})).json();
+export const postJson = async (target, json, options) => (await request("POST", target, {...options, json})).json();

@@ -1,6 +1,6 @@
 // Applies several operations in atomic transactions.
 
-import {postJson, ApiError} from "./client.js";
+import {postJson} from "./client.js";
 import {isInside} from "./paths.js";
 
 const OPERATIONS_MAX = 1000;
@@ -36,7 +36,8 @@ export async function transact(operations, done = () => {}) {
   let number = 0;
   for (const batch of splitIntoBatches(operations)) {
     const {revision} = await postJson("v1/transactions", {do: batch}).catch(error => {
-      throw new ApiError(parseFailure(error).reason ?? error.message, error.status, error.code);
+      error.message = parseFailure(error).reason ?? error.message;
+      throw error;
     });
     number += batch.length;
     done(number, revision);

@@ -20,6 +20,16 @@ function pushHistoryEntry() {
   history.pushState({above: baseEntryId}, "");
 }
 
+/** Keep Escape, Back and navigation from closing a dialog, or allow that again. */
+export function keepOpen(dialog, on) {
+  dialog.setAttribute("closedby", on ? "none" : "closerequest");
+  dialog.oncancel = on ? event => event.preventDefault() : null; // for browsers without closedby
+}
+
+function dismiss(dialog) {
+  if (dialog.getAttribute("closedby") !== "none") dialog.close();
+}
+
 const hasOverlay = () => openDialogs().length + overlays.length > 0;
 
 function popHistoryEntry() {
@@ -59,10 +69,10 @@ export function showDialog(dialog) {
 /** Wait until the history entry of the last dialog has been removed. The URL must not change before that. */
 export const historySettled = () => isPopping ? new Promise(resolve => addEventListener("popstate", resolve, {once: true})) : Promise.resolve();
 
-/** Close all overlays except the sign-in dialog, before navigating. */
+/** Close all overlays before navigating, except those that are kept open. */
 export function closeDialogs() {
   if (!isPopping) baseEntryId = 0;
-  for (const dialog of openDialogs()) dialog.close();
+  for (const dialog of openDialogs()) dismiss(dialog);
   for (const close of [...overlays]) close();
 }
 
@@ -84,7 +94,7 @@ addEventListener("popstate", ({state}) => {
   baseEntryId = 0;
   if (location.href !== currentUrl) history.replaceState(null, "", currentUrl); // the URL changed while the dialog was open
   const dialog = openDialogs().at(-1);
-  if (!isPopping && dialog) dialog.close();
+  if (!isPopping && dialog) dismiss(dialog);
   else if (!isPopping) overlays.at(-1)?.();
   isPopping = false;
   if (hasOverlay()) pushHistoryEntry();

@@ -1,5 +1,7 @@
 // Creates elements. Text is added only as text nodes, so a file name can neither become markup nor reorder nearby text.
 
+import {actOnce} from "./waiting.js";
+
 export const byId = id => document.getElementById(id);
 
 /** Invisible and bidirectional control characters, except newline and tab. With them, "invoice\u202Efdp.exe" would look
@@ -11,13 +13,16 @@ const codePointLabel = character => `[U+${character.codePointAt(0).toString(16).
 export const escapeInvisible = text => text.replace(INVISIBLE_CHARACTERS, codePointLabel);
 
 const LABEL_ATTRIBUTES = new Set(["aria-label", "title"]);
+const ACTION_LISTENERS = {button: "onclick", form: "onsubmit"};
 
 /** Create an element. A child may be an array of any length. Attributes that start with "on" are event listeners; true
- *  sets a boolean attribute, and false or null omits it. */
+ *  sets a boolean attribute, and false or null omits it. A button or form waits for the promise that its listener
+ *  returns (waiting.js). */
 export function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
-    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    if (name === ACTION_LISTENERS[tag] && value) element.addEventListener(name.slice(2), actOnce(value));
+    else if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
     else if (value === true) element.setAttribute(name, "");
     else if (value !== false && value !== null && value !== undefined) element.setAttribute(name, LABEL_ATTRIBUTES.has(name) ? escapeInvisible(value) : value);
   }

@@ -40,13 +40,15 @@ export function notifyDone(what, name, undo, entries = 1) {
   latestByVerb.set(what, {...notify(`${what} ${number === 1 ? name : formatItemCount(number)}`, {undo: undo && run}), undos, number});
 }
 
-/** Call `run`, and show a notification that starts with `what` if it throws. Return true on success. */
+/** Call `run`, and show a notification that starts with `what` ("Could not …") if it throws. Return true on
+ *  success. */
 export async function tryOrNotify(what, run) {
   try {
     await run();
     return true;
   } catch (error) {
-    notify(`${what}: ${error.message}`, {bad: true});
+    const subject = error.mayBeApplied ? what.replace("Could not", "Tried to") : what;
+    notify(`${subject}: ${error.message}`, {bad: true});
     return false;
   }
 }

@@ -23,7 +23,7 @@ function addressFields({url, region}) {
 /** Create the fields. The endpoint and region are added when they have loaded, so that nothing delays the secret. */
 export function s3KeyFields(keyId, secret) {
   const fields = make("div", {class: "rules"}, labelledCopyField("Access key ID", keyId, "key-id"), labelledCopyField("Secret access key", secret));
-  getJson("v1/cluster/s3", {retryMs: 0, headers: {"Raftfs-Timeout": TIMEOUT_S}}).then(
+  getJson("v1/cluster/s3", {retryMs: 0, timeoutS: TIMEOUT_S}).then(
     address => fields.append(...addressFields(address)),
     error => fields.append(note(`Could not load the endpoint and region: ${error.message}`)));
   return fields;

@@ -27,7 +27,7 @@ export async function fetchPublicAccess(path, {searchMs = null, isFile = false} 
   const query = canList && searchMs !== null ? `?search_ms=${searchMs}` : "";
   let answer;
   try {
-    answer = await getJson(`v1/public${encodePath(path)}${query}`, {retryMs: 0, headers: {"Raftfs-Timeout": TIMEOUT_S}});
+    answer = await getJson(`v1/public${encodePath(path)}${query}`, {retryMs: 0, timeoutS: TIMEOUT_S});
   } catch (error) {
     return {path, inEffect: [], suspended: [], isComplete: false, failure: describeFailure(error)};
   }

@@ -42,8 +42,8 @@ const editButton = make("button", {onclick: () => startEditing()}, icon("edit"),
 const saveButton = make("button", {class: "main", onclick: () => saveText()}, "Save");
 const doneButton = make("button", {onclick: () => stopEditing()}, "Done");
 const actions = make("div", {class: "viewer-actions"});
-const previousButton = iconButton("previous", "Previous file", () => stepBy(-1), {class: "quiet step previous"});
-const nextButton = iconButton("next", "Next file", () => stepBy(1), {class: "quiet step next"});
+const previousButton = iconButton("previous", "Previous file", () => stepBy(-1), {class: "quiet step previous", "data-repeats": true});
+const nextButton = iconButton("next", "Next file", () => stepBy(1), {class: "quiet step next", "data-repeats": true});
 const stage = make("div", {class: "stage", tabindex: 0, role: "region", "aria-label": "Contents"});
 const encodingPicker = new EncodingPicker(() => editor ? startEditing() : loadContents());
 const footer = make("footer", {hidden: true}, encodingPicker.element);
