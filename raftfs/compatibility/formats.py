@@ -81,6 +81,7 @@ class Since:
     LINKS_END_WITH_TOKEN: Final = 11  # when it is revoked or disabled
     SHARES_END_WITH_ENTRY: Final = 11  # when their file or directory is deleted or moved away
     DENIED_READS: Final = 11  # every member enforces a bucket policy's ``Deny`` of reads
+    SUBTREE_CHANGES: Final = 11  # each directory records the revision of the last change below it
     LASTING_CHANGES: Final = 11  # a record of the changes that an undo cannot reverse
     NAME_OWNERSHIP: Final = 11  # a directory that is moved or restored records since when its owner has had the name
     REPLACED_TREES: Final = 11  # a directory that is replaced with its entries is in the list of deletions

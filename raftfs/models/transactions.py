@@ -26,17 +26,21 @@ from raftfs.models.replication import MarkerChange
 class Precondition(_Request):
     """A condition that must hold before a transaction is applied. It requires an entry at ``path``, with the given
     ``revision`` and ``type`` if those are set. If ``exists`` is false, it requires that the path does not exist.
+
+    ``unchanged_since`` is a revision of the store. After it, nothing at or below ``path`` may have been created,
+    changed, deleted or moved, even together with a directory above it. This needs no history.
     """
 
     path: str
     exists: bool = True
     revision: _FileRevision | None = None
     type: EntryType | None = None
+    unchanged_since: _StoreRevision | None = None
 
     @model_validator(mode="after")
     def _check_exists_fields(self) -> Self:
-        if not self.exists and (self.revision is not None or self.type is not None):
-            raise ValueError("revision and type cannot be combined with exists = false")
+        if not self.exists and (self.revision, self.type, self.unchanged_since) != (None, None, None):
+            raise ValueError("revision, type and unchanged_since cannot be combined with exists = false")
         return self
 
 

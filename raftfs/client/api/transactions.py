@@ -102,14 +102,23 @@ class Transaction:
         revision: FileRevision | None = None,
         exists: bool = True,
         type: EntryType | None = None,
+        unchanged_since: StoreRevision | None = None,
     ) -> None:
         """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
-        specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
-        raises PreconditionFailed."""
+        specified. With ``exists=False``, it must not exist. With ``unchanged_since``, nothing at or below it may have
+        changed after that revision of the store. If a precondition fails, nothing is changed and the block raises
+        PreconditionFailed."""
         self._require_open()
         path = paths.normalize(path)
         self.conditions.append(
-            build_model(models.transactions.Precondition, path=path, exists=exists, revision=revision, type=type)
+            build_model(
+                models.transactions.Precondition,
+                path=path,
+                exists=exists,
+                revision=revision,
+                type=type,
+                unchanged_since=unchanged_since,
+            )
         )
 
     def write(

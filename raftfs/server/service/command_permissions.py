@@ -99,7 +99,10 @@ class CommandAuthorizer:
 
     def _permissions_for_transaction(self, command: commands.Transaction) -> Iterator[_Permission]:
         for condition in command.conditions:
-            yield required_actions.EXISTENCE, condition.path
+            if condition.unchanged_since is None:
+                yield required_actions.EXISTENCE, condition.path
+            else:  # the result reveals when others write
+                yield required_actions.STAT, condition.path
         created = None  # the preceding operation, if it makes a directory
         marks = dict[str, commands.SetMetadata]()  # by the paths of the new buckets
         for operation in command.operations:

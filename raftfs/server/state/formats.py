@@ -27,6 +27,7 @@ def min_format_for_command(command: c.Command) -> int:
             needed = max(needed, Since.POLICY_RULES)
     elif isinstance(command, c.Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
+        needed = max([needed, *map(_min_format_for_fields, command.conditions)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, Since.FAILED_PATHS)
         if command.marker is not None and (command.marker.progress is not None or command.marker.directories):

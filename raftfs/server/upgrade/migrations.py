@@ -285,6 +285,9 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX lasting_change_by_author ON lasting_change (author, revision)",
         # See ``version_tables.name_ownership``.
         "ALTER TABLE below ADD COLUMN owned_since_ms INTEGER",
+        # See ``tables.subtree_changes``.
+        "ALTER TABLE below ADD COLUMN changed_revision INTEGER",
+        "ALTER TABLE meta ADD COLUMN changes_known_after INTEGER NOT NULL DEFAULT 0",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

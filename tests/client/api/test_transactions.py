@@ -90,7 +90,7 @@ async def test_invalid_operation_is_not_added_to_the_transaction(fs: AsyncClient
             tx.write(f"{folder}/f", b"x", if_match=-1)
         with pytest.raises(errors.InvalidRequest, match="offset"):
             tx.append(f"{folder}/f", b"x", offset=-1)
-        with pytest.raises(errors.InvalidRequest, match="revision and type cannot be combined"):
+        with pytest.raises(errors.InvalidRequest, match="revision, type and unchanged_since cannot be combined"):
             tx.require(folder, exists=False, revision=1)
         tx.mkdir(folder)
     assert [entry.path async for entry in fs.list(folder)] == []

@@ -183,6 +183,7 @@ BUGS: dict[str, Callable[[StateMachine], None]] = {
         after="UPDATE version SET modified_ms = (SELECT clock_ms FROM meta) WHERE inode = (SELECT max(inode) FROM"
         " dirent WHERE rev_from = (SELECT revision + 1 FROM meta))",
     ),
+    "a change below a directory is missed": SqlBug(Prune, after="UPDATE below SET changed_revision = NULL"),
     "pruning loses authors": SqlBug(Prune, after="UPDATE authorship SET until = revision"),
     "a watcher hears nothing of a rename": drop_rename_events,
     "a watcher hears nothing of what a copy replaced": drop_replaced_flag_from_events,

@@ -315,7 +315,7 @@ def _supplied_version_id(operation: shapes.Operation) -> str:
 
 def _parse_condition(body: shapes.Precondition) -> commands.Condition:
     is_directory = None if body.type is None else body.type == "directory"
-    return commands.Condition(normalize(body.path), body.exists, body.revision, is_directory)
+    return commands.Condition(normalize(body.path), body.exists, body.revision, is_directory, body.unchanged_since)
 
 
 def _check_upload_name(name: str) -> str:

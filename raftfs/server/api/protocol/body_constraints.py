@@ -93,7 +93,9 @@ _RETENTION: Final = [_all_or_none("mode", "retain_until_ms")]
 _COMBINATIONS: Final[dict[type[BaseModel], list[_Schema]]] = {
     transactions.WriteOperation: _CONTENT,
     transactions.AppendOperation: _CONTENT,
-    transactions.Precondition: [{"if": _has("exists", const=False), "then": _omitted("revision", "type")}],
+    transactions.Precondition: [
+        {"if": _has("exists", const=False), "then": _omitted("revision", "type", "unchanged_since")}
+    ],
     transactions.FilePart: [
         _exactly_one("path", "upload", "data", "text"),
         {"if": _omitted("path"), "then": _omitted("length", "revision", "version")},

@@ -183,6 +183,7 @@ class EntryApplier:
         self._parts.rows.flush()
         self._parts.tree.quotas.flush()
         self._parts.tree.directory_times.flush()
+        self._parts.subtree_changes.flush()
         self._parts.packs.flush()
         store_meta(self._parts.db, self._meta)
 

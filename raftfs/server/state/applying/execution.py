@@ -16,7 +16,7 @@ from raftfs.server.state.applying.parts import StateParts
 from raftfs.server.state.command_properties import Changes
 from raftfs.server.state.commands import Code, Envelope, Result
 from raftfs.server.state.context import CommandContext
-from raftfs.server.state.queries.events import describe_change, with_stored_ids
+from raftfs.server.state.queries.events import Change, describe_change, with_stored_ids
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.tables.directory_times import with_names_changed
 from raftfs.server.state.tables.public_flags import PublicFlags
@@ -51,6 +51,7 @@ class CommandExecutor:
         if not is_buffered:
             self._parts.rows.flush()
             self._parts.tree.directory_times.flush()
+            self._parts.subtree_changes.flush()
             if not isinstance(command, (c.CommitChunk, c.UploadChunk)):  # frequent, and they change no token
                 self._parts.tokens.reset_cache()
                 self._parts.share_endings.reset_cache()
@@ -102,9 +103,18 @@ class CommandExecutor:
         if self._meta.format >= Since.AUTHORS:
             record_authors(self._parts, context)
         self._parts.events.add(before, context.progress.changes)
+        if self._meta.format >= Since.SUBTREE_CHANGES:
+            self._record_in_ancestors(context.progress.changes)
         add_revision_span(self._parts.db, before + 1, self._meta.revision)
         # Last, because it reads the history, which needs the span to omit what no read has seen.
         self._parts.tracker.after_command(context, before, context.progress.changes)
+
+    def _record_in_ancestors(self, changes: Sequence[Change]) -> None:
+        """A directory that the same step has moved away is not found, but then its new name is a later change."""
+        for change in changes:
+            changed = (change.path, change.source) if change.kind == "renamed" else (change.path,)
+            for path in filter(None, changed):
+                self._parts.subtree_changes.record(self._parts.tree.directories_above(path), self._meta.revision)
 
     def run_step(self, context: CommandContext, command: c.Command) -> Result:
         result = self.execute(context, command)

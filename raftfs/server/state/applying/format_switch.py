@@ -16,6 +16,7 @@ from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.schema import migrate_schema
 from raftfs.server.state.tables.name_ends import start_name_ends
 from raftfs.server.state.tables.public_flags import start_ending_flags
+from raftfs.server.state.tables.subtree_changes import start_subtree_changes
 
 
 def switch_format(parts: StateParts, _context: CommandContext, command: c.SwitchFormat) -> Result:
@@ -59,4 +60,6 @@ def switch_format(parts: StateParts, _context: CommandContext, command: c.Switch
         end_shares_without_entry(db)
     if present < Since.LINKS_END_WITH_TOKEN <= version:
         end_links_of_former_tokens(db)
+    if present < Since.SUBTREE_CHANGES <= version:
+        start_subtree_changes(db, meta.revision)
     return Result(Code.OK, meta.revision)

@@ -17,6 +17,7 @@ from raftfs.server.state.tables.authorship import AuthorshipRecorder
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.contents import ContentRefCounts
 from raftfs.server.state.tables.idempotency import IdempotencyStore
+from raftfs.server.state.tables.subtree_changes import SubtreeChanges
 from raftfs.server.state.tables.timelines import TimelineRecorder
 from raftfs.server.state.versioning.change_tracker import ChangeTracker
 
@@ -46,6 +47,7 @@ class StateParts:
         # What records their changes.
         self.authorship = AuthorshipRecorder(db, self.rows)
         self.events = EventLog(db, meta, self.rows)
+        self.subtree_changes = SubtreeChanges(db)
         self.tracker = ChangeTracker(self.tree, self.rows)
         self.timelines = TimelineRecorder(db, meta)
 
@@ -62,6 +64,7 @@ class StateParts:
         self.idempotency.reset_cache()
         self.tree.quotas.discard_usage_changes()
         self.tree.directory_times.discard()
+        self.subtree_changes.discard()
         self.timelines.reset_cache()
         self.authorship.reset_cache()
         self.tokens.reset_cache()

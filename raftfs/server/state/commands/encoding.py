@@ -29,7 +29,7 @@ from raftfs.server.state.commands.cluster import ClockStep, Placement
 from raftfs.server.state.commands.files import Author, PatchFile
 from raftfs.server.state.commands.public_access import BucketPolicy, SetBucketPolicy
 from raftfs.server.state.commands.results import Result
-from raftfs.server.state.commands.transactions import Transaction
+from raftfs.server.state.commands.transactions import Condition, Transaction
 from raftfs.server.state.commands.uploads import UploadBegin, UploadPlan
 from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.standby_markers import _ReplicationRecord
@@ -79,7 +79,7 @@ def encode(value: Envelope | Result | UploadPlan) -> bytes:
     return _encoder.encode(omit_unused_fields(value) if type(value) is UploadPlan else value)
 
 
-def omit_unused_fields(value: Command | UploadPlan | BucketPolicy) -> object:
+def omit_unused_fields(value: Command | UploadPlan | BucketPolicy | Condition) -> object:
     """Return an equivalent of ``value`` that is encoded without its newer fields, as far as they are unused. Stored
     upload plans and policies, and the fingerprints of requests, must be the same as in releases without them."""
     added = added_fields(type(value))
@@ -87,6 +87,7 @@ def omit_unused_fields(value: Command | UploadPlan | BucketPolicy) -> object:
         return value
     fields = [*msgspec.structs.astuple(value)]
     if isinstance(value, Transaction):
+        fields[0] = [*map(omit_unused_fields, value.conditions)]
         fields[1] = [*map(omit_unused_fields, value.operations)]
     elif isinstance(value, PatchFile):
         fields[0] = omit_unused_fields(value.file)
@@ -98,7 +99,7 @@ def omit_unused_fields(value: Command | UploadPlan | BucketPolicy) -> object:
         if field.added.always_encoded or fields[-1] != field.default:
             break
         del fields[-1]
-    return fields if isinstance(value, (BucketPolicy, UploadPlan)) else (value.__struct_config__.tag, *fields)
+    return (value.__struct_config__.tag, *fields) if isinstance(value, BaseCommand) else fields
 
 
 def encode_result_for_hash(result: Result) -> bytes:

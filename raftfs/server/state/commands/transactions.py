@@ -43,12 +43,15 @@ Operation = (
 
 
 class Condition(_ReplicationRecord, frozen=True):
-    """A precondition of a transaction: whether ``path`` exists and, optionally, its revision and its kind."""
+    """A precondition of a transaction: whether ``path`` exists and, optionally, its revision and its kind.
+    ``unchanged_since``: a revision of the tree, after which no entry at or below the path may have changed or been
+    moved, alone or with a directory."""
 
     path: str
     exists: bool = True
     revision: int | None = None
     is_directory: bool | None = None
+    unchanged_since: Annotated[int | None, Added(11)] = None
 
 
 @declare(Weight.LIGHT, Space.NONE, Changes.DATA, Standby.ACCEPTS, since=1)

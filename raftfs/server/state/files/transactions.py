@@ -35,6 +35,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.authorship import is_valid_author
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.counters import skip_used_numbers
+from raftfs.server.state.tables.subtree_changes import load_last_change, load_oldest_comparable_revision
 
 
 class TransactionCommandHandler:
@@ -153,6 +154,18 @@ class TransactionCommandHandler:
         if present is not None and condition.is_directory not in (None, present.is_directory):
             kind = "directory" if present.is_directory else "file"
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} is a {kind}")
+        if present is not None and condition.unchanged_since is not None:
+            self._require_unchanged(path, condition.unchanged_since)
+
+    def _require_unchanged(self, path: str, since: int) -> None:
+        check_range("unchanged_since", since, 0, self._meta.revision)
+        if load_last_change(self._db, path) > since:
+            raise Rejected(Code.PRECONDITION_FAILED, f"{path} has changed since revision {since}")
+        if since < load_oldest_comparable_revision(self._db):
+            raise Rejected(
+                Code.PRECONDITION_FAILED,
+                f"{path} may have changed since revision {since}, which is from before an upgrade or a recovery",
+            )
 
     def _roll_back(self, before: StateMeta) -> None:
         # SQLite undoes only rows. The buffers, counters and caches of the operations must be dropped as well.

@@ -8,6 +8,7 @@ precedes a failed precondition. With ``if_match`` and a missing path, a write fa
 needs an existing file reports NOT_FOUND.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -455,15 +456,28 @@ class FileTree:
         parent, _ = paths.split(path)
         return self._chain_cache.get(parent) or self._resolve_existing_ancestors(parent)[0]
 
-    def _resolve_existing_ancestors(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
-        """Return the inodes from the root to the deepest existing directory on this path, and the missing names."""
-        names = paths.components(directory)
+    def directories_above(self, path: str) -> Sequence[int]:
+        """Like ``parent_chain``, but only as far as those directories exist."""
+        parent, _ = paths.split(path)
+        if (cached := self._chain_cache.get(parent)) is not None:
+            return cached
+        chain = self._follow_names(paths.components(parent))
+        return chain if namespace.current_version(self.db, chain[-1]).is_directory else chain[:-1]
+
+    def _follow_names(self, names: Sequence[str]) -> list[int]:
+        """Return the inodes from the root to the deepest existing entry on a path, which may be a file."""
         chain = [ROOT_INODE]
         for name in names:
             inode = namespace.lookup_inode(self.db, chain[-1], name)
             if inode is None:
                 break
             chain.append(inode)
+        return chain
+
+    def _resolve_existing_ancestors(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
+        """Return the inodes from the root to the deepest existing directory on this path, and the missing names."""
+        names = paths.components(directory)
+        chain = self._follow_names(names)
         missing = names[len(chain) - 1 :]
         if not namespace.current_version(self.db, chain[-1]).is_directory:
             raise Rejected(Code.NOT_A_DIRECTORY, f"/{'/'.join(names[: len(chain) - 1])} is a file")

@@ -10,9 +10,11 @@ the term of its log entry. That entry has no time, so two recoveries from the sa
 
 import sqlite3
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Result, SkipCounters
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.tables.subtree_changes import start_subtree_changes
 
 
 def load_highest_fencing_token(db: sqlite3.Connection) -> int:
@@ -30,6 +32,8 @@ def skip_used_numbers(db: sqlite3.Connection, meta: StateMeta, used: int = 0) ->
     meta.revision = max(highest + gap, time_us)
     db.execute("DELETE FROM sqlite_sequence WHERE name = 'lease'")
     db.execute("INSERT INTO sqlite_sequence VALUES ('lease', ?)", (meta.revision,))
+    if meta.format >= Since.SUBTREE_CHANGES:
+        start_subtree_changes(db, meta.revision)
 
 
 def skip_counters(db: sqlite3.Connection, meta: StateMeta, command: SkipCounters) -> Result:

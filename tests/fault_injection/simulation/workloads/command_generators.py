@@ -434,6 +434,9 @@ def _transaction(s: CommandSource) -> c.Transaction:
         transaction = replace(transaction, version_ids=_supplied_ids(s, len(operations)))
     if s.is_new_option_set():
         transaction = replace(transaction, revision_floor=s.reader.revision() + s.pick(0, 5))
+    if s.is_new_option_set():
+        since = max(0, s.reader.revision() - s.pick(0, 1, 10))
+        transaction = replace(transaction, conditions=[c.Condition(s.directory(), unchanged_since=since)])
     return transaction
 
 

@@ -136,7 +136,11 @@ async def test_failing_operation_is_identified_and_nothing_is_applied(api: ApiDr
 async def test_transaction_checks_its_conditions_and_size_limits(api: ApiDriver) -> None:
     for wrong, status, detail in (
         ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: /f does not exist"),
-        ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: revision and type cannot"),
+        (
+            {"if": [{"path": "/f", "exists": False, "revision": 1}]},
+            400,
+            "if.0: revision, type and unchanged_since cannot",
+        ),
         ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: must have at most 1000 items"),
     ):
         response = await api("POST", "transactions", wrong)

@@ -405,6 +405,12 @@ class Comparison(RuleBasedStateMachine):
         listed = self.model.history_of(path)[(number % 3 == 0) * (back % 3) :]
         self.apply_command(Forget(joined_path(path), [one.revision for one in listed[:count]] or [1]))
 
+    @rule(number=picks, back=st.integers(0, 8))
+    def require_unchanged(self, number: int, back: int) -> None:
+        since = sorted(self.model.visible)[-1 - back :][0]
+        condition = Condition(self.pick(sorted_paths(self.model.tree), number), unchanged_since=since)
+        self.entry([Envelope(Transaction([condition], []), self.model.now_ms)])
+
     @rule(age_s=st.sampled_from([0, 100, 86_400, 10**8]), versions=st.integers(0, 3))
     def change_retention(self, age_s: int, versions: int) -> None:
         self.apply_command(SetSettings({"history_age_s": age_s, "history_versions": versions}))

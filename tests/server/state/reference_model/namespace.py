@@ -506,6 +506,8 @@ class Model:
             is_wrong = node is not None and condition.is_directory not in (None, node.is_directory)
             if is_wrong or condition.exists != (node is not None):
                 raise ModelRejection(Code.PRECONDITION_FAILED)
+            if condition.unchanged_since is not None:
+                self.check_unchanged(split(condition.path), condition.unchanged_since)
         tree, uploads, revision = dict(self.tree), dict(self.uploads), self.revision
         quotas, lifecycles = dict(self.quotas), dict(self.lifecycles)
         done = []
@@ -518,6 +520,17 @@ class Model:
             del self.history[revision + 1 :], self.times[revision + 1 :]
             raise ModelRejection(refuse.code) from None
         return Expected(Code.OK, self.revision, done=tuple(done))
+
+    def check_unchanged(self, names: Names, since: int) -> None:
+        """Every revision from ``since`` on must show the same subtree, below the same directories."""
+
+        def seen_in(tree: dict[Names, ModelEntry]) -> object:
+            above = [tree[names[:depth]].identity for depth in range(len(names)) if names[:depth] in tree]
+            return above, self.subtree(tree, names)
+
+        now = seen_in(self.tree)
+        if any(seen_in(tree) != now for tree in self.history[since:]):
+            raise ModelRejection(Code.PRECONDITION_FAILED)
 
     def require_upload(self, upload_id: int) -> Upload:
         if upload_id not in self.uploads:

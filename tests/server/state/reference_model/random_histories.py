@@ -152,6 +152,7 @@ def _run_steps(run: Comparison, rng: random.Random, *, has_rules: bool) -> None:
         run.apply_command(random_command(run, rng), rng.choice(["k1", "k2", "k3"]) if rng.random() < 0.1 else None)
         if rng.random() < 0.3:
             run.prune(rng.choice([0, 50_000, 400_000]), whole=rng.random() < 0.3)
+        run.require_unchanged(number=step * 7, back=step % 9)
         if step % 10 == 0:
             run.restart()
             run.check_agreement()
