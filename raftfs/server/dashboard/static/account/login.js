@@ -11,6 +11,7 @@ import {finishSignIn, loadProviders, startSignIn} from "./single_sign_on.js";
 
 const SIGN_OUT_PROBLEM_KEY = storageKey("raftfs-sign-out-problem");
 const SIGN_OUT_TIMEOUT_MS = 10000;
+const INVALID_TOKEN = "This access token is not valid. Check that you have copied all of it, and that it has not expired or been revoked.";
 
 const dialog = byId("login");
 let account = null; // the last response from /v1/whoami
@@ -22,6 +23,9 @@ export const hasSession = () => account?.kind === "session";
 
 /** Return the name of the caller's token, or null without access control. */
 export const ownName = () => account.name;
+
+/** Return the identity of the person who has signed in with single sign-on, if any. */
+export const ownPerson = () => account.person;
 
 export const ownGrants = () => account.grants;
 
@@ -78,11 +82,12 @@ function askToSignIn() {
 async function submitToken(event) {
   event.preventDefault();
   const given = byId("token").value.trim();
+  if (/[^ -~]/.test(given)) return showProblem(INVALID_TOKEN); // a header cannot carry it
   showProblem("");
   try {
     await getJson("v1/whoami", {headers: {Authorization: `Bearer ${given}`}, retryMs: 0});
   } catch (error) {
-    return showProblem(error.status ? error.message : "The token is not valid, or the server is not responding.");
+    return showProblem(error.code === "unauthorized" ? INVALID_TOKEN : `Could not sign in: ${error.message}`);
   }
   token.set(given);
 }

@@ -48,12 +48,22 @@ export function askToEnable(credential, changed) {
   }, make("p", {}, effect), accounts.length ? make("p", {}, "So will those of its service accounts that are not disabled themselves.") : null);
 }
 
+/** Warn if revoking `name` ends the caller's own access, or would if its descendants were included. */
+function signOutWarning(name, all) {
+  const own = all.find(each => each.name === ownName());
+  const warn = text => make("p", {class: "warn"}, `${text} You will be signed out, and need another credential to sign in again.`);
+  if (own?.name === name) return warn(`You are signed in with this ${KINDS[own.kind].noun}.`);
+  if (own?.parent === name) return warn("You are signed in with one of its service accounts.");
+  if (!own?.ancestors?.includes(name)) return null;
+  return make("p", {class: "warn"}, "You are signed in with one of its descendants. If you revoke them too, you will be signed out.");
+}
+
 /** `all`: the listed credentials, among which are its descendants. */
 export async function askToRevoke({name, kind, accounts}, all, changed) {
   const id = encodeURIComponent(name);
   // A token must be revocable even if its shares cannot be listed.
-  const shares = await getJson(`v1/shares?token=${id}`, {retryMs: 0}).then(found => found.shares, () => []);
-  const publicPaths = shares.filter(share => share.type === "public").map(share => share.path);
+  const shares = await getJson(`v1/shares?token=${id}`, {retryMs: 0}).then(found => found.shares, () => null);
+  const publicPaths = (shares ?? []).filter(share => share.type === "public").map(share => share.path);
   const sharesText = formatQuantity(publicPaths.length, "public share");
   const box = publicPaths.length ? make("input", {type: "checkbox"}) : null;
   const tokens = all.filter(one => one.ancestors?.includes(name) && one.name !== name).length;
@@ -69,6 +79,8 @@ export async function askToRevoke({name, kind, accounts}, all, changed) {
     await changed();
   }, make("p", {}, `All further requests with this ${KINDS[kind].noun} will be rejected, and its share links end. This cannot be undone.`),
   accounts.length ? make("p", {}, "Its service accounts will be revoked, too.") : null,
+  signOutWarning(name, all),
+  shares ? null : make("p", {}, "Its public shares could not be listed. Check them on the Shared page."),
   box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen): ${publicPaths.join(", ")}`),
   descendantsBox && make("label", {}, descendantsBox,
     ` Also revoke all its descendants: ${formatQuantity(tokens, "token")}, and any shares and bindings (do this if it was stolen)`));

@@ -1,5 +1,6 @@
 // The people and workloads that have a session or a personal key.
 
+import {ownPerson} from "../account/login.js";
 import {getJson, request} from "../api/client.js";
 import {make} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
@@ -31,6 +32,7 @@ function askToRevoke(person) {
     await reload();
   }, make("p", {}, "All of this person's sessions, personal keys and share links are revoked immediately. To keep them from signing in again, " +
     "also remove them from their groups at the identity provider."),
+  person === ownPerson() ? make("p", {class: "warn"}, "This is you. You will be signed out.") : null,
   make("label", {}, box, " Also revoke the public shares and access tokens that they created (do this if their account was stolen)"));
 }
 

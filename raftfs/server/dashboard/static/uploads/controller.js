@@ -1,12 +1,13 @@
 // Uploads chosen or dropped files into the open directory.
 
 import {ApiError} from "../api/client.js";
+import {byId} from "../common/dom.js";
 import {createDirectories} from "../files/operations.js";
 import {startFileChooser} from "./file_chooser.js";
 import {readDroppedFiles} from "./dropped_files.js";
 import {currentDirectory, refresh} from "../files/file_browser.js";
 import {offerInterrupted} from "./interrupted.js";
-import {tryOrNotify} from "../common/notifications.js";
+import {notify, tryOrNotify} from "../common/notifications.js";
 import {join} from "../api/paths.js";
 import {hasRole} from "../api/permissions.js";
 import {Upload} from "./upload.js";
@@ -33,17 +34,21 @@ const uploadAll = found => tryOrNotify("Could not upload", async () => {
   refresh();
 });
 
+/** The file browser remembers its directory while another view or the viewer is shown. */
+const isDirectoryShown = () => byId("files").checkVisibility() && !byId("viewer")?.checkVisibility();
+
 export function startUploads() {
   startFileChooser(uploadAll);
   const hasFiles = event => event.dataTransfer?.types.includes("Files");
   const mark = on => document.body.classList.toggle("dropping", on);
-  addEventListener("dragover", event => { if (hasFiles(event)) { event.preventDefault(); mark(true); } });
+  addEventListener("dragover", event => { if (hasFiles(event)) { event.preventDefault(); mark(isDirectoryShown()); } });
   addEventListener("dragleave", event => { if (!event.relatedTarget) mark(false); });
   addEventListener("drop", event => {
     if (!hasFiles(event)) return;
     event.preventDefault();
     mark(false);
-    uploadAll(readDroppedFiles(event.dataTransfer));
+    if (isDirectoryShown()) uploadAll(readDroppedFiles(event.dataTransfer));
+    else notify("Nothing was uploaded. Open a folder in Files, and drop the files there.", {bad: true});
   });
 
   addEventListener("beforeunload", event => { if (hasActiveUploads()) event.preventDefault(); });
