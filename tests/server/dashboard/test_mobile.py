@@ -160,3 +160,11 @@ def test_long_names_are_cut_in_the_middle(
     assert_cut_in_the_middle("#viewer h2", names[0])
     phone.run("getSelection().selectAllChildren(document.querySelector('#viewer h2 bdi'))")
     assert phone.run("return getSelection().toString()").strip() == names[0]
+
+
+@pytest.mark.deep
+def test_title_of_a_markdown_document_is_visible(phone: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/guide.md", b"# The title\n\nText")
+    phone.emulate(phone=True)
+    log_in(phone, cluster, "/guide.md")
+    assert phone.find(".markdown h1", "The title").value_of_css_property("clip-path") == "none"
