@@ -93,7 +93,7 @@ def test_write_without_a_quorum_reports_an_unknown_outcome(browser: Browser) -> 
         with frozen(cluster, *(name for name in cluster.nodes if name != leader)):
             browser.press(Keys.ENTER)  # the leader has not stepped down yet, so it appends the write to its log
             browser.find("dialog .problem", "the outcome is unknown")
-            assert browser.texts("dialog button") == ["Close", "Create"]
+            assert browser.texts("dialog[open] button") == ["Close", "Create"]
             browser.click("dialog button", "Close")
             wait_for_dialog_to_close(browser)
             browser.open(f"{cluster.url_of(leader)}/#quotas")

@@ -1,5 +1,6 @@
 // The entry point: connects the modules and starts the page.
 
+import {onTreesChanged, watchTrees} from "./api/changed_paths.js";
 import {onPendingWrites} from "./api/client.js";
 import {addBucketsView} from "./buckets/view.js";
 import {Chart} from "./cluster/chart.js";
@@ -23,7 +24,7 @@ import {addPanelSection} from "./files/details_panel.js";
 import {objectSection} from "./files/object_details.js";
 import {previewSection} from "./viewer/preview.js";
 import {openPointInTime, pointInTimeView, historyLinksSection} from "./history/point_in_time.js";
-import {quotaSection} from "./admin/directory_quota.js";
+import {quotaSection, updateSizes} from "./admin/directory_quota.js";
 import {addAdministration} from "./admin/section.js";
 import {lifecycleSection} from "./admin/lifecycle.js";
 import {quantile, Rates} from "./cluster/rates.js";
@@ -69,6 +70,8 @@ watchCluster();
 startUploads();
 startFeed();
 watchTrash();
+watchTrees();
+onTreesChanged(updateSizes);
 addView("files", "Files", byId("files-view"), path => openPath(path === "/" ? homeDirectory() : path));
 addView("deleted", "Trash", trashView, openTrash);
 addView("past", "History", pointInTimeView, openPointInTime);

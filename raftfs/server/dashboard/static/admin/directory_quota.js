@@ -2,10 +2,11 @@
 
 import {encodePath, getJson, request} from "../api/client.js";
 import {amountField, countOf, SIZE} from "../common/amount_fields.js";
-import {make} from "../common/dom.js";
+import {escapeInvisible, make} from "../common/dom.js";
 import {editedFields} from "../common/edits.js";
 import {formatBytes, formatCount, formatFileCount, formatQuantity} from "../common/format.js";
 import {showForm} from "../common/form_dialog.js";
+import {isPanelOpen} from "../files/details_panel.js";
 import {parent} from "../api/paths.js";
 import {hasRole} from "../api/permissions.js";
 
@@ -14,35 +15,56 @@ const CACHE_TTL_MS = 10000;
 
 export const quotaUrl = path => `v1/quotas${encodePath(path)}`;
 
-const queue = [];
-const sizeCache = new Map(); // path: {text, time}
-let running = 0;
+const sizeCache = new Map(); // by path: {text, time}
+const wanted = new Set(); // paths whose size must be fetched, oldest first
+const fetching = new Set();
+let panelSection = null; // {path, reload} of the details panel
 
-async function fetchNextSize() {
-  if (running === CONCURRENCY || !queue.length) return;
-  running += 1;
-  const {path, element} = queue.pop(); // newest first, because the user has scrolled there
+const sizeElements = path => document.querySelectorAll(`[data-size-of="${CSS.escape(path)}"]`);
+
+async function fetchSize(path) {
+  if (!sizeElements(path).length) {
+    sizeCache.delete(path);
+    return;
+  }
+  let text = "";
   try {
-    if (element.isConnected) {
-      element.textContent = formatBytes((await getJson(quotaUrl(path), {retryMs: 0})).bytes);
-      sizeCache.set(path, {text: element.textContent, time: performance.now()});
-    }
+    text = formatBytes((await getJson(quotaUrl(path), {retryMs: 0})).bytes);
+    sizeCache.set(path, {text, time: performance.now()});
   } catch { // the directory was removed, or a later request will succeed
     sizeCache.delete(path);
-    element.textContent = "";
   }
-  running -= 1;
+  for (const element of sizeElements(path)) element.textContent = text;
+}
+
+async function fetchNextSize() {
+  const path = [...wanted].findLast(each => !fetching.has(each)); // newest first, because the user has scrolled there
+  if (fetching.size === CONCURRENCY || path === undefined) return;
+  wanted.delete(path);
+  fetching.add(path);
+  await fetchSize(path);
+  fetching.delete(path);
   fetchNextSize();
+}
+
+function requestSize(path) {
+  wanted.add(path);
+  setTimeout(fetchNextSize);
 }
 
 /** Create an element that shows the size of a directory once it has been fetched. */
 export function directorySize(path) {
-  const before = sizeCache.get(path), element = make("span", {}, before?.text ?? "");
-  if (!before || performance.now() - before.time > CACHE_TTL_MS) {
-    queue.push({path, element});
-    setTimeout(fetchNextSize);
-  }
-  return element;
+  const cached = sizeCache.get(path);
+  if (!cached || performance.now() - cached.time > CACHE_TTL_MS) requestSize(path);
+  return make("span", {"data-size-of": path}, cached?.text ?? "");
+}
+
+/** Fetch the sizes on the page again if `hasChanged(path)`. */
+export function updateSizes(hasChanged) {
+  for (const [path, cached] of sizeCache) if (hasChanged(path)) cached.time = -Infinity;
+  const shownPaths = Array.from(document.querySelectorAll("[data-size-of]"), element => element.dataset.sizeOf);
+  for (const path of [...shownPaths, ...fetching]) if (hasChanged(path)) requestSize(path);
+  if (panelSection && isPanelOpen() && hasChanged(panelSection.path)) panelSection.reload();
 }
 
 const hasLimit = quota => quota.files_max !== null || quota.bytes_max !== null;
@@ -81,6 +103,7 @@ export function askQuota(path, quota, changed) {
 }
 
 export async function quotaSection({path, type}) {
+  panelSection = null;
   if (type !== "directory") return null;
   const text = make("p"), of = limit => limit === null ? "" : ` of ${limit}`;
   let quota;
@@ -91,7 +114,15 @@ export async function quotaSection({path, type}) {
     if (quota.kept_files) text.append(`, plus ${describeKept(quota)}`);
     if (quota.unfinished_bytes) text.append(`, plus ${formatBytes(quota.unfinished_bytes)} of unfinished uploads`);
   }
-  show(await getJson(quotaUrl(path)));
+  let generation = 0; // only the latest of several concurrent requests counts
+  async function load() {
+    const current = ++generation;
+    const found = await getJson(quotaUrl(path));
+    if (current === generation || !quota) show(found);
+  }
+  const showFailure = error => { text.textContent = escapeInvisible(`The size is unknown: ${error.message}`); };
+  panelSection = {path, reload: () => load().catch(showFailure)};
+  await load();
   const button = hasRole("admin", parent(path)) ? make("button", {onclick: () => askQuota(path, quota, show)}, "Quota") : null;
   return make("div", {class: "fields quota"}, text, button);
 }

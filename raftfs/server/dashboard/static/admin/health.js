@@ -1,5 +1,7 @@
 // The findings of `raftfs doctor`, as a node reports them.
 
+import {memberHealth} from "../cluster/members.js";
+import {onStatus, onStatusFailure} from "../cluster/status.js";
 import {emptyState} from "../common/empty_state.js";
 import {make} from "../common/dom.js";
 import {formatTime} from "../common/format.js";
@@ -22,3 +24,15 @@ export const healthPage = new LivePage("Health", async () => {
     note(`Checked by ${node} at ${formatTime(Date.now())}, with the checks of `, make("code", {}, "raftfs doctor"),
       ". Only the command also tests uploads and downloads."));
 }, {waiting: "Checking all members…", intervalMs: CHECK_INTERVAL_MS});
+
+let lastCondition = null;
+
+/** Discard the findings as soon as the page's header knows that the cluster's condition has changed. */
+function noteCondition(condition) {
+  const hasChanged = lastCondition !== null && condition !== lastCondition;
+  lastCondition = condition;
+  if (hasChanged && healthPage.element.checkVisibility()) healthPage.open();
+}
+
+onStatus(({quorum, members}) => noteCondition(JSON.stringify([quorum, members.map(member => [member.reachable, memberHealth(member)[0]])])));
+onStatusFailure(() => noteCondition("unknown"));

@@ -4,16 +4,15 @@ import {getJson} from "../api/client.js";
 import {make, nameElement} from "../common/dom.js";
 import {formatCount, formatSeconds, formatTimeAgo} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
-import {tryOrNotify} from "../common/notifications.js";
 import {join} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
 import {askRule, ruleButtons} from "./lifecycle_dialogs.js";
 import {describeActions, describeFilter, describeTotals, lifecycleUrl} from "./lifecycle_rules.js";
 import {homeDirectory, hasRole, hasRoleAnywhere} from "../api/permissions.js";
-import {fillTable, loadTable, tableView} from "../common/tables.js";
+import {pagedTable, tableView} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
 
-const body = make("tbody"), moreButton = make("button", {hidden: true}, "Show more");
+const {body, moreButton, reload} = pagedTable("v1/lifecycle", "Could not load the lifecycle rules", page => page.directories.flatMap(makeRows));
 
 const ruleName = rule => make("div", {}, nameElement(rule.id), rule.enabled ? null : make("span", {class: "soft"}, " (disabled)"));
 
@@ -35,16 +34,6 @@ function makeRows(lifecycle) {
     make("td", {}, ruleName(rule)), make("td", {}, ruleText(rule)), make("td", {}, rule.enabled ? passStatus(lifecycle) : "–"),
     make("td", {}, hasRole("writer", path) ? ruleButtons(path, rule, reload) : null)));
 }
-
-async function loadPage(after = "") {
-  let page = {next: after};
-  do page = await getJson(`v1/lifecycle?after=${encodeURIComponent(page.next)}`); while (page.next && !page.directories.length);
-  fillTable(body, [...(after ? body.children : []), ...page.directories.flatMap(makeRows)]);
-  moreButton.hidden = page.next === null;
-  moreButton.onclick = () => tryOrNotify("Could not load more lifecycle rules", () => loadPage(page.next));
-}
-
-const reload = () => loadTable(body, "Could not load the lifecycle rules", () => loadPage());
 
 const askNewRule = () => askDirectory("Choose a folder for the rule", "Next", homeDirectory(), async typed => {
   const {path} = await getJson(lifecycleUrl(join("/", typed)));

@@ -5,15 +5,15 @@ import {make, nameElement} from "../common/dom.js";
 import {formatBytes, formatCount} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
-import {tryOrNotify, notify} from "../common/notifications.js";
+import {notify} from "../common/notifications.js";
 import {join, parent} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
 import {askQuota, countedUsage, quotaUrl} from "./directory_quota.js";
 import {homeDirectory, hasRole, hasRoleAnywhere} from "../api/permissions.js";
-import {fillTable, loadTable, tableView} from "../common/tables.js";
+import {pagedTable, tableView} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
 
-const body = make("tbody"), moreButton = make("button", {hidden: true}, "Show more");
+const {body, moreButton, reload} = pagedTable("v1/quotas", "Could not load the quotas", page => page.quotas.map(makeRow));
 
 /** Create a cell with the usage, and with the limit and a meter if there is a limit. */
 function usageCell(what, path, used, limit, format) {
@@ -33,16 +33,6 @@ function makeRow(quota) {
       make("button", {"aria-label": `Edit the quota for ${path}`, onclick: () => askQuota(path, quota, reload)}, "Edit"),
       make("button", {"aria-label": `Remove the quota for ${path}`, onclick: () => askToRemove(path)}, "Remove")) : null));
 }
-
-async function loadPage(after = "") {
-  let page = {next: after, quotas: []};
-  do page = await getJson(`v1/quotas?after=${encodeURIComponent(page.next)}`); while (page.next && !page.quotas.length);
-  fillTable(body, [...(after ? body.children : []), ...page.quotas.map(makeRow)]);
-  moreButton.hidden = page.next === null;
-  moreButton.onclick = () => tryOrNotify("Could not load more quotas", () => loadPage(page.next));
-}
-
-const reload = () => loadTable(body, "Could not load the quotas", () => loadPage());
 
 function askToRemove(path) {
   showForm(`Remove the quota for ${path}?`, "Remove", async () => {

@@ -8,6 +8,7 @@ import {formatTime} from "../common/format.js";
 import {showForm} from "../common/form_dialog.js";
 import {hasRole} from "../api/permissions.js";
 import {canGenerateSecrets, generateShareLink} from "../api/secrets.js";
+import {reloadPanel} from "../files/details_panel.js";
 import {refreshShareMarks} from "../files/share_marks.js";
 import {labelled} from "../common/tables.js";
 
@@ -32,7 +33,7 @@ function askToShare([{path, name, type}]) {
   async function create() {
     const {link, sha256} = await generateShareLink();
     const share = await postJson("v1/shares", {path, sha256, expires_s: LIFETIME_DAYS[lifetime.value] * DAY_S, password: password.value || null});
-    refreshShareMarks();
+    refreshShareMarks().then(reloadPanel);
     showLink(name, link, password.value, share.expires_ms); // earlier than requested if the caller's token expires first
   }
   showForm(`Share ${name}`, "Create link", create,

@@ -10,6 +10,7 @@ import {askNewCredential, askToDisable, askToEnable, askToRevoke, noAuthWarning}
 import {KINDS, loadCredentials} from "./credentials.js";
 
 const PAGE_ROWS = 200; // laying out 10,000 rows would freeze the page
+const POLL_INTERVAL_MS = 10000; // each poll loads all credentials
 const GRANTS_LENGTH_MAX = 60; // longer permissions are collapsed; those of a policy can fill pages
 
 let credentials = [];
@@ -119,7 +120,7 @@ const reload = () => loadTable(body, "Could not load the tokens", async () => {
   const note = permissionNote();
   notes.replaceChildren(...[noAuthWarning(), note && make("p", {class: "soft permission-note"}, note)].filter(Boolean));
   showRows(rowsMax);
-});
+}, POLL_INTERVAL_MS);
 
 export const tokensView = tableView("tokens", "Tokens and users",
   [filter, make("button", {class: "main", onclick: () => askNewCredential(reload)}, "New token")],

@@ -9,7 +9,7 @@ const LAG_WARNING_ENTRIES = 1000; // a smaller lag disappears before anyone can 
 const formatOrUnknown = (value, format) => value === null || value === undefined ? "unknown" : format(value);
 
 /** Return [severity, text] for the member's most serious problem. `witness` is its report if it is the witness. */
-function memberHealth(member, witness) {
+export function memberHealth(member, witness) {
   if (!member.reachable) return ["bad", "unreachable"];
   if (member.refused) return ["bad", `rejected: ${member.refused}`];
   if (member.rejoining) return ["warn", `rejoining: ${member.rejoining}`];

@@ -4,6 +4,7 @@ import {ApiError, getJson, isSignedOut, session} from "../api/client.js";
 import {byId, make} from "../common/dom.js";
 
 const POLL_INTERVAL_MS = 2000;
+const TIMEOUT_S = 5;
 const RETRY_MS = 0; // no retries, because the next poll follows soon
 
 const listeners = [], failureListeners = [];
@@ -38,7 +39,7 @@ function showUnreachable() {
 async function poll() {
   clearTimeout(timer);
   try {
-    const status = await getJson("v1/cluster", {retryMs: RETRY_MS});
+    const status = await getJson("v1/cluster", {retryMs: RETRY_MS, timeoutS: TIMEOUT_S});
     members = status.members;
     byId("cluster").textContent = status.cluster_id;
     showState(...classifyStatus(status));

@@ -16,7 +16,7 @@ async function listSubdirectories(path) {
     found.push(...list.entries.filter(entry => entry.type === "directory"));
     ({next} = list);
   }
-  return [found, next !== null];
+  return [found, next === null ? "" : "Not all folders are listed. Type the path instead."];
 }
 
 /** Prompt for a directory, starting at `path`. An error thrown by `submit(path)` is shown in the dialog. */
@@ -30,11 +30,11 @@ export function askDirectory(title, button, path, submit) {
   async function show(target) {
     const current = ++generation;
     field.value = target;
-    const [found, more] = await listSubdirectories(target).catch(() => [[], false]); // errors are shown on submission
+    const [found, note] = await listSubdirectories(target).catch(error => [[], `Could not list the folders: ${error.message}`]);
     if (current !== generation) return;
     const hadFocus = list.contains(document.activeElement), above = target === "/" ? null : item(parent(target), "up", "Parent folder");
     list.replaceChildren(...[above, ...found.map(entry => item(join(target, entry.name), "folder", nameElement(entry.name))),
-      more ? make("li", {class: "soft"}, "Not all folders are listed. Type the path instead.") : null].filter(Boolean));
+      note ? make("li", {class: "soft"}, note) : null].filter(Boolean));
     if (hadFocus) list.querySelector("button")?.focus();
   }
   showForm(title, button, () => submit(field.value.replace(/(.)\/+$/, "$1")), field, list);

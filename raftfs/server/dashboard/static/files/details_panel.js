@@ -14,6 +14,7 @@ const TIME_DIFFERENCE_MIN_MS = 1000; // the upload time is shown only if it diff
 const sections = [];
 const panel = byId("panel");
 const hidesList = matchMedia("(max-width: 1000px)"); // must match files.css
+let shownEntry = null;
 let generation = 0; // only the latest of several concurrent requests counts
 
 /** Append a section. `show(entry)` returns an element, a promise of one, or null if the section does not apply. An
@@ -52,6 +53,7 @@ const actionButtons = entry => make("div", {class: "buttons panel-actions"}, ...
 /** Open the panel for an entry, or update it after the entry has changed. */
 export async function showPanel(entry) {
   const current = ++generation;
+  shownEntry = entry;
   if (panel.hidden && hidesList.matches) addOverlay(closePanel);
   panel.hidden = false;
   byId("panel-title").replaceChildren(fileIcon(entry), entry.name ? nameElement(entry.name) : "Files");
@@ -60,4 +62,9 @@ export async function showPanel(entry) {
   })]);
   if (current === generation) byId("panel-parts").replaceChildren(
     propertyList(entry, author), ...(entry.revision === undefined ? [] : [actionButtons(entry)]), ...shown.filter(Boolean));
+}
+
+/** Load the panel again after a change that causes no event. */
+export function reloadPanel() {
+  if (isPanelOpen()) showPanel(shownEntry);
 }
