@@ -44,7 +44,7 @@ NEEDS = {
     "raftfs/server/frontend/*": "test-cluster api general nemesis tests/server/frontend tests/system/faults",
     "raftfs/server/local_replica/*": "test-cluster nemesis planted tests/interfaces/s3",
     "raftfs/server/offline/*": "test-cluster tests/server/offline tests/system/corruption tests/system/operations",
-    "raftfs/server/dashboard/*": "test-cluster tests/server/dashboard",
+    "raftfs/server/dashboard/*": "test-cluster firefox tests/server/dashboard",
     "raftfs/interfaces/s3/*": (
         "test-cluster test-clients general providers interfaces exposure tests/interfaces/s3 tests/system/security "
         "tests/system/s3_linearizability"

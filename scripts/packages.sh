@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Install the Debian packages that tests need and that are missing here. Needs root. With --base, install only make
 # and Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs,
-# and with --ansible, Debian's Ansible.
+# with --ansible, Debian's Ansible, and with --firefox, the libraries that conda-forge's Firefox needs.
 set -euo pipefail
 
 missing=()
 need() { command -v "$1" >/dev/null || missing+=("$2"); }
+need_library() { ldconfig -p | grep -F "$1" >/dev/null || missing+=("$2"); }
 need age age
 need bsdtar libarchive-tools
 need busybox busybox
@@ -52,7 +53,7 @@ need unzip unzip
 need vim vim
 need xz xz-utils
 need zsh zsh
-ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
+need_library libfuse3 fuse3
 # LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
@@ -62,6 +63,11 @@ if [ "${1:-}" = --wine ]; then
     need wine wine
     [ -x /usr/lib/wine/wine64 ] || missing+=(wine64)
     need x86_64-w64-mingw32-ld binutils-mingw-w64-x86-64
+fi
+if [ "${1:-}" = --firefox ]; then
+    need_library libasound.so.2 libasound2
+    need_library libgtk-3.so.0 libgtk-3-0
+    need_library libX11-xcb.so.1 libx11-xcb1
 fi
 [ "${1:-}" != --ansible ] || need /usr/bin/ansible-playbook ansible-core
 need make make

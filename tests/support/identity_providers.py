@@ -25,6 +25,7 @@ from urllib.parse import parse_qs, urlencode, urljoin, urlsplit
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
+from raftfs.config import PeerTLS
 from raftfs.testing.ports import HOST, free_ports
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
@@ -135,15 +136,18 @@ def _serving(command: Sequence[str | Path], port: int, log: Path, environment: M
 
 @contextmanager
 def oidc_provider(
-    directory: Path, redirect_uris: Sequence[str] = (), port: int | None = None
+    directory: Path, redirect_uris: Sequence[str] = (), port: int | None = None, tls: PeerTLS | None = None
 ) -> Iterator[IdentityProvider]:
-    """Run oidc-provider. It offers the device flow, and ignores the port of a redirect URI on loopback."""
+    """Run oidc-provider. It offers the device flow, and ignores the port of a redirect URI on loopback. With ``tls``,
+    it serves HTTPS under the name localhost, which for a browser is another site than the cluster's address."""
     if shutil.which("node") is None or not (_NODE_MODULES / "oidc-provider").exists():
         skip_unsupported("oidc-provider is not installed: run scripts/clients.sh --sign-in, which needs npm")
     port = port or free_ports(1)[0]
-    issuer = f"http://{HOST}:{port}"
+    issuer = f"https://localhost:{port}" if tls else f"http://{HOST}:{port}"
     uris = [_OWN_REDIRECT_URI, *redirect_uris]
-    settings = {"issuer": issuer, "clientId": CLIENT_ID, "redirectUris": uris, "groups": GROUPS}
+    settings = {"issuer": issuer, "clientId": CLIENT_ID, "redirectUris": uris, "groups": GROUPS, "host": HOST}
+    if tls:
+        settings["tls"] = {"cert": str(tls.cert), "key": str(tls.key)}
     command = ["node", Path(__file__).with_name("oidc_provider.cjs"), json.dumps(settings)]
     with _serving(command, port, directory / "oidc-provider.log", {"NODE_PATH": str(_NODE_MODULES)}):
         yield IdentityProvider(issuer)

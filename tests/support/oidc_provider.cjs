@@ -1,14 +1,17 @@
 // Runs npm's oidc-provider with its development login pages. The argument is the JSON from identity_providers.py.
 
 const {generateKeyPairSync, randomUUID} = require("node:crypto");
+const {readFileSync} = require("node:fs");
+const http = require("node:http");
+const https = require("node:https");
 const {pathToFileURL} = require("node:url");
 
-const {issuer, clientId, redirectUris, groups} = JSON.parse(process.argv[2]);
+const {issuer, clientId, redirectUris, groups, host, tls} = JSON.parse(process.argv[2]);
 const {privateKey} = generateKeyPairSync("rsa", {modulusLength: 2048});
 
 const client = {
   client_id: clientId,
-  application_type: "native", // so that the port of a loopback redirect URI is ignored (RFC 8252)
+  application_type: tls ? "web" : "native", // a native client's loopback redirect URI may have any port (RFC 8252)
   token_endpoint_auth_method: "none",
   grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
   redirect_uris: redirectUris,
@@ -33,6 +36,7 @@ import(pathToFileURL(require.resolve("oidc-provider"))).then(({Provider}) => {
     await next();
     if (typeof context.body === "string") context.body = context.body.replace(/@import url\(.*?\);/g, "");
   });
-  const {hostname, port} = new URL(issuer);
-  provider.listen(Number(port), hostname);
+  const server = tls ? https.createServer({cert: readFileSync(tls.cert), key: readFileSync(tls.key)}) : http.createServer();
+  server.on("request", provider.callback());
+  server.listen(Number(new URL(issuer).port), host);
 });

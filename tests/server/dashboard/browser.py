@@ -1,4 +1,4 @@
-"""Headless Chromium, driven by Selenium, for the dashboard tests."""
+"""Headless Chromium, driven by Selenium, for the dashboard tests. firefox.py adapts ``Browser`` to Firefox."""
 
 import base64
 import os
@@ -19,6 +19,7 @@ from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.remote.webdriver import WebDriver
 from selenium.webdriver.remote.webelement import WebElement
 
 from tests.support.clusters import wait_until
@@ -34,6 +35,7 @@ _FLAGS = (
     "--window-size=1360,900",
     "--lang=en-GB",
 )
+_PARTIAL_DOWNLOADS = (".crdownload", ".tmp", ".part")
 _NAVIGATION_ERROR = re.compile(
     r"aborted by navigation|does not belong to the document|no node with given id|execution context|cannot find context"
     r"|navigated or closed",
@@ -54,6 +56,7 @@ def chromium(folder: Path) -> Iterator[Browser]:
         skip_unsupported("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
     options = ChromeOptions()
     options.binary_location = program
+    options.accept_insecure_certs = True  # each test with HTTPS has a CA of its own
     if shell:
         options.set_capability("browserName", "chrome-headless-shell")
     else:
@@ -75,9 +78,11 @@ def chromium(folder: Path) -> Iterator[Browser]:
 
 
 class Browser:
-    """One browser tab. Lookups wait for their element, because the page updates asynchronously."""
+    """One browser tab. Lookups wait for their element, because the page updates asynchronously.
 
-    def __init__(self, chrome: Chrome, downloads: Path) -> None:
+    ``chrome`` is Selenium's driver, whichever browser it drives."""
+
+    def __init__(self, chrome: WebDriver, downloads: Path) -> None:
         self.chrome = chrome
         self._downloads = downloads
 
@@ -163,12 +168,42 @@ class Browser:
         for kind in ("dragEnter", "dragOver", "drop"):
             self.send_cdp("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
 
+    def choose_folder(self, css: str, path: Path) -> None:
+        """Choose a folder in the picker of a file input."""
+        self.chrome.find_element(By.CSS_SELECTOR, css).send_keys(str(path))
+
+    def touch(self, *points: tuple[float, float]) -> None:
+        """Put a finger on the first point, move it through the others, and lift it."""
+        kind = "touchStart"
+        for x, y in points:
+            self.send_cdp("Input.dispatchTouchEvent", type=kind, touchPoints=[{"x": x, "y": y}])
+            kind = "touchMove"
+        self.send_cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+
+    def throttle_uploads(self, bytes_per_s: int | None) -> None:
+        """Limit the upload rate, or remove the limit."""
+        unlimited = {"offline": False, "latency": 0, "downloadThroughput": -1}
+        self.send_cdp("Network.enable")
+        self.send_cdp("Network.emulateNetworkConditions", uploadThroughput=bytes_per_s or -1, **unlimited)
+
+    def clear_cookies(self) -> None:
+        """Delete the cookies of all sites."""
+        self.send_cdp("Network.clearBrowserCookies")
+
+    def history_urls(self) -> list[str]:
+        """Return the URLs that the tab's Back and Forward buttons lead to, and the current one."""
+        return [entry["url"] for entry in self.send_cdp("Page.getNavigationHistory")["entries"]]
+
+    def run_before_pages(self, script: str) -> None:
+        """Run a script in each page that this tab loads from now on, before the page's own scripts."""
+        self.send_cdp("Page.addScriptToEvaluateOnNewDocument", source=script)
+
     def take_download(self) -> bytes:
-        """Wait for the next complete download, remove the file and return its content. Chromium chooses the name
-        itself, and reserves it with an empty file until the data has arrived."""
+        """Wait for the next complete download, remove the file and return its content. The browser chooses the
+        name itself, and reserves it with an empty file until the data has arrived."""
 
         def complete_files() -> list[Path]:
-            found = [path for path in self._downloads.glob("[!.]*") if path.suffix not in (".crdownload", ".tmp")]
+            found = [path for path in self._downloads.glob("[!.]*") if path.suffix not in _PARTIAL_DOWNLOADS]
             return [path for path in found if path.stat().st_size]
 
         path = self.wait("a download", complete_files)[0]

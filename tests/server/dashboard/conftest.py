@@ -6,13 +6,14 @@ import pytest
 
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
-from tests.server.dashboard.browser import Browser, chromium
+from tests.server.dashboard.browser import Browser
+from tests.server.dashboard.helpers import start_browser
 from tests.support.clusters import run_cluster
 
 
 @pytest.fixture(scope="module")
 def shared_browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    with chromium(tmp_path_factory.mktemp("browser")) as browser:
+    with start_browser(tmp_path_factory.mktemp("browser")) as browser:
         yield browser
 
 
@@ -25,7 +26,7 @@ def browser(shared_browser: Browser) -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def cluster(shared_browser: Browser, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
-    """One node, unless the module sets ``NODES``. Depends on the browser so that no cluster starts without Chromium."""
+    """One node, unless the module sets ``NODES``. Depends on the browser so that no cluster starts without one."""
     options = getattr(request.module, "NODE_OPTIONS", {})
     with run_cluster(nodes=getattr(request.module, "NODES", 1), auth=True, **options) as cluster:
         yield cluster

@@ -1,5 +1,7 @@
 """Shared by the dashboard tests: helpers to sign in and use the page."""
 
+import os
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -7,12 +9,20 @@ import boto3
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.testing import LocalCluster
-from tests.server.dashboard.browser import Browser
+from tests.server.dashboard.browser import Browser, chromium
+from tests.server.dashboard.firefox import firefox
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 AXE = ROOT / ".venv/node_modules/axe-core/axe.min.js"
 ROW = "#rows [role=row]"
+
+_BROWSERS = {"chromium": chromium, "firefox": firefox}
+
+
+def start_browser(folder: Path) -> AbstractContextManager[Browser]:
+    """Start the browser that RAFTFS_TEST_BROWSER names, by default Chromium. It keeps its files in ``folder``."""
+    return _BROWSERS[os.environ.get("RAFTFS_TEST_BROWSER", "chromium")](folder)
 
 
 def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: str = "") -> None:
@@ -63,7 +73,7 @@ def wait_for_events(browser: Browser) -> None:
 
 
 def choose_folder(browser: Browser, path: Path) -> None:
-    browser.chrome.find_element("id", "picked-folder").send_keys(str(path))
+    browser.choose_folder("#picked-folder", path)
 
 
 def choose_files(browser: Browser, *paths: Path) -> None:

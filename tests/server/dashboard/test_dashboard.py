@@ -1,4 +1,4 @@
-"""The dashboard end to end: a real cluster that requires a token, and headless Chromium.
+"""The dashboard end to end: a real cluster that requires a token, and a headless browser.
 
 With RAFTFS_TEST_PICTURES=1, the test of themes and screen sizes writes the screenshots of the documentation.
 """
@@ -238,9 +238,7 @@ def test_upload_survives_the_loss_of_the_leader(
     log_in(browser, cluster)
     content = random.randbytes(48 * MIB)
     (tmp_path / "film.mkv").write_bytes(content)
-    slow = {"offline": False, "latency": 0, "downloadThroughput": -1, "uploadThroughput": 12 * MIB}
-    browser.send_cdp("Network.enable")
-    browser.send_cdp("Network.emulateNetworkConditions", **slow)
+    browser.throttle_uploads(12 * MIB)
     leader = cluster.leader()
     choose_files(browser, tmp_path / "film.mkv")
     browser.wait("a part of it", lambda: float(browser.find("#uploads progress").get_attribute("value") or 0) > 0.2)
@@ -251,7 +249,7 @@ def test_upload_survives_the_loss_of_the_leader(
     browser.find("#missing", f"replicas on {leader}: unknown")
     browser.wait("a new leader", lambda: browser.find("#members .role.leader") and leader != cluster.leader())
     browser.click("#views a", "Files")
-    browser.send_cdp("Network.emulateNetworkConditions", **{**slow, "uploadThroughput": -1})
+    browser.throttle_uploads(None)
     browser.find(f"{ROW} .name a", "film.mkv")
     assert client.read("/film.mkv") == content
     cluster.start(leader)

@@ -55,8 +55,7 @@ def tap(browser: Browser, css: str) -> None:
             "return box && [box.x + box.width / 2, box.y + box.height / 2]"
         ),
     )
-    browser.send_cdp("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": x, "y": y}])
-    browser.send_cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+    browser.touch((x, y))
 
 
 def sign_out(browser: Browser) -> None:

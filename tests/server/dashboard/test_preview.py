@@ -67,4 +67,5 @@ def test_stored_html_runs_no_scripts_at_its_own_url(browser: Browser, cluster: L
     browser.open(f"{cluster.url}/v1/files/evil.html")
     browser.find("p", "shown")
     assert browser.chrome.title != "owned"
-    assert any("sandboxed" in complaint for complaint in browser.console_errors())
+    assert browser.run("return origin") == "null", "it is not sandboxed"
+    browser.console_errors()  # the browser may report the script that it has blocked

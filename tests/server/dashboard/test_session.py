@@ -18,7 +18,8 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import ROW, axe_violations, log_in, show_details, wait_for_dialog_to_close
-from tests.support.identity_providers import CLIENT_ID, PASSWORD, SCOPES, lemonldap, oidc_provider
+from tests.server.dashboard.single_sign_on import sign_in, stored_token, submit_provider_forms
+from tests.support.identity_providers import CLIENT_ID, SCOPES, lemonldap, oidc_provider
 
 INTRUDER = Path(__file__).with_name("intruder.js").read_text(encoding="utf-8")
 SVG = '<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">%s</svg>'
@@ -54,24 +55,7 @@ def signed_out(browser: Browser) -> None:
 def forget_user(browser: Browser) -> None:
     """Without their cookies, neither the providers nor the dashboard know the user."""
     browser.open("about:blank")
-    browser.send_cdp("Network.clearBrowserCookies")
-
-
-def stored_token(browser: Browser) -> Any:
-    return browser.run("return localStorage.getItem('raftfs-token')")
-
-
-def submit_provider_forms(browser: Browser, provider: str, user: str) -> None:
-    browser.find("input[name=login], input[name=user]").send_keys(user)
-    browser.find("input[name=password]").send_keys(PASSWORD, Keys.ENTER)
-    if provider == "npm":
-        browser.click("button", "Continue")
-
-
-def sign_in(browser: Browser, cluster: LocalCluster, address: str, user: str = "editor", provider: str = "npm") -> None:
-    browser.open(f"{cluster.url}/#{address}")
-    browser.click("#providers button", provider)
-    submit_provider_forms(browser, provider, user)
+    browser.clear_cookies()
 
 
 @contextmanager
@@ -105,7 +89,7 @@ def test_sign_in_returns_to_the_requested_page_and_sign_out_ends_the_session(
     browser.find(ROW, "q1.txt")
     assert browser.find("#account").text == "editor"
     assert browser.chrome.current_url == f"{cluster.url}/#/team/plans%20100%25"
-    assert not [each for each in browser.send_cdp("Page.getNavigationHistory")["entries"] if "code=" in each["url"]]
+    assert not [url for url in browser.history_urls() if "code=" in url]
     assert browser.run("return sessionStorage.length") == 0
     token = stored_token(browser)
     with connect(cluster.url, token=token) as session:
@@ -144,7 +128,7 @@ def test_failed_sign_ins_are_explained(browser: Browser, cluster: LocalCluster) 
 def test_single_sign_on_is_disabled_without_https(browser: Browser, cluster: LocalCluster) -> None:
     with other_tab(browser):
         # Browsers treat loopback like HTTPS, so remove what they withhold from other hosts.
-        browser.send_cdp("Page.addScriptToEvaluateOnNewDocument", source="delete Crypto.prototype.subtle")
+        browser.run_before_pages("delete Crypto.prototype.subtle")
         browser.open(cluster.url)
         browser.find("#providers", "Single sign-on requires HTTPS")
         assert not browser.find_all("#providers button:enabled")
@@ -196,7 +180,7 @@ def test_pasted_token_lasts_across_tabs_until_sign_out_or_restart(browser: Brows
     browser.find(ROW, "plans")
     browser.wait_gone("#login[open]")
 
-    browser.send_cdp("Network.clearBrowserCookies")  # as quitting the browser does for those without an expiry date
+    browser.clear_cookies()  # as quitting the browser does for those without an expiry date
     browser.chrome.refresh()
     browser.find("#login[open]")
     assert stored_token(browser) is None

@@ -69,7 +69,8 @@ def test_shared_directory_is_browsed_previewed_and_downloaded(
     browser.open(browser.chrome.current_url + "?view")
     assert browser.texts("h1") == ["stored"]
     assert browser.chrome.title != "run"
-    assert ["sandboxed" in error for error in browser.console_errors()] == [True]
+    assert browser.run("return origin") == "null", "it is not sandboxed"
+    assert all("sandboxed" in error for error in browser.console_errors())
 
 
 @pytest.mark.deep

@@ -43,23 +43,11 @@ def folder(tmp_path: Path) -> Path:
     return folder
 
 
-def throttle_uploads(browser: Browser, bytes_per_s: int) -> None:
-    """Limit the browser's upload rate; -1 removes the limit."""
-    browser.send_cdp("Network.enable")
-    browser.send_cdp(
-        "Network.emulateNetworkConditions",
-        offline=False,
-        latency=0,
-        downloadThroughput=-1,
-        uploadThroughput=bytes_per_s,
-    )
-
-
 @pytest.fixture
 def slow(browser: Browser) -> Iterator[None]:
-    throttle_uploads(browser, 2 * MIB)
+    browser.throttle_uploads(2 * MIB)
     yield
-    throttle_uploads(browser, -1)
+    browser.throttle_uploads(None)
 
 
 def download_tree(client: Client, folder: Path) -> dict[str, bytes]:
@@ -192,17 +180,18 @@ def test_cancel_all_aborts_and_deletes_every_upload(
     log_in(browser, cluster)
     choose_files(browser, *tmp_path.glob("cancelled-*"))
     browser.wait("three at once", lambda: len(browser.find_all("#uploads li progress")) == 3)
-    browser.click("#uploads button", "Cancel all")
-    browser.wait_gone("#uploads li")
-    log_in(browser, cluster)
-    assert not browser.find_all("#uploads li")
     assert cluster.token is not None
     identity = {"Authorization": f"Bearer {cluster.token.read_text().strip()}"}
 
     def stored_uploads() -> list[object]:
         return list(send(cluster.url, "GET", "/v1/uploads", headers=identity).json["uploads"])
 
+    wait_until("the store to know them", lambda: len(stored_uploads()) >= 3)
+    browser.click("#uploads button", "Cancel all")
+    browser.wait_gone("#uploads li")
     wait_until("the store to forget them", lambda: not stored_uploads())
+    log_in(browser, cluster)
+    assert not browser.find_all("#uploads li")
     assert not [entry for entry in client.list("/") if entry.name.startswith("cancelled")]
 
 

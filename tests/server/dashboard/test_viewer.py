@@ -127,9 +127,7 @@ def test_images_fit_zoom_and_fall_back_to_a_thumbnail(browser: Browser, cluster:
 
 def swipe(browser: Browser, to: int) -> None:
     """Swipe horizontally by ``to`` pixels from the middle of the window."""
-    browser.send_cdp("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": 200, "y": 400}])
-    browser.send_cdp("Input.dispatchTouchEvent", type="touchMove", touchPoints=[{"x": 200 + to, "y": 405}])
-    browser.send_cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+    browser.touch((200, 400), (200 + to, 405))
 
 
 @pytest.mark.deep

@@ -15,7 +15,8 @@ from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST
 from tests.docs.conftest import code_blocks
-from tests.server.dashboard.browser import Browser, chromium
+from tests.server.dashboard.browser import Browser
+from tests.server.dashboard.helpers import start_browser
 from tests.support.repository import ROOT
 
 BLOCKED = "TypeError: Failed to fetch"
@@ -39,7 +40,7 @@ def origin(node_modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 @pytest.fixture(scope="module")
 def browser(origin: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    with chromium(tmp_path_factory.mktemp("browser")) as browser:
+    with start_browser(tmp_path_factory.mktemp("browser")) as browser:
         yield browser
 
 

@@ -24,8 +24,7 @@ from yarl import URL
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from tests.docs.conftest import code_blocks
-from tests.server.dashboard.browser import chromium
-from tests.server.dashboard.helpers import row
+from tests.server.dashboard.helpers import row, start_browser
 from tests.support.clusters import wait_until
 from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
@@ -249,8 +248,7 @@ def test_s3_clients(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path)
 def test_dashboard_works_under_a_path_prefix(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> None:
     source = tmp_path / "from the page.txt"
     source.write_text("hello")
-    with chromium(tmp_path / "browser") as browser:
-        browser.send_cdp("Security.setIgnoreCertificateErrors", ignore=True)
+    with start_browser(tmp_path / "browser") as browser:
         browser.open(f"{url}/")
         browser.find("#token").send_keys(token(cluster), Keys.ENTER)
         browser.find("#state", "Online")
