@@ -168,6 +168,10 @@ class Browser:
         for kind in ("dragEnter", "dragOver", "drop"):
             self.send_cdp("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
 
+    def drag(self, source: WebElement, target: WebElement) -> None:
+        """Drag one element of the page onto another."""
+        ActionChains(self.chrome).drag_and_drop(source, target).perform()
+
     def choose_folder(self, css: str, path: Path) -> None:
         """Choose a folder in the picker of a file input."""
         self.chrome.find_element(By.CSS_SELECTOR, css).send_keys(str(path))

@@ -4,6 +4,7 @@ Firefox lacks the Chrome DevTools Protocol. What WebDriver cannot do is done thr
 the browser's own window, with the interfaces that Firefox's developer tools and tests use.
 """
 
+import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from selenium.common.exceptions import JavascriptException
 from selenium.webdriver import Firefox, FirefoxOptions
 from selenium.webdriver.common.actions.action_builder import ActionBuilder
 from selenium.webdriver.common.actions.interaction import POINTER_TOUCH
@@ -124,6 +126,14 @@ for (const type of ["dragenter", "dragover", "drop"]) {
   target.dispatchEvent(new DragEvent(type, {dataTransfer, bubbles: true, cancelable: true}));
 }
 """
+_DRAG = """
+const [source, target] = arguments;
+const options = {dataTransfer: new DataTransfer(), bubbles: true, cancelable: true};
+const send = (element, type) => element.dispatchEvent(new DragEvent(type, options));
+send(source.closest("[draggable=true]"), "dragstart");
+const isAccepted = !send(target, "dragover");
+if (isAccepted) send(target, "drop");
+"""
 _ANSWER_FILE_PICKER = """
 const file = Cc["@mozilla.org/file/local;1"].createInstance(Ci.nsIFile);
 file.initWithPath(arguments[0]);
@@ -175,8 +185,24 @@ class FirefoxBrowser(Browser):
         """Run a script that opens a file picker, and choose ``path`` in place of the desktop's dialog. The driver
         itself cannot choose folders."""
         self._run_privileged(_ANSWER_FILE_PICKER, str(path))
-        tab = {"context": self.chrome.current_window_handle}
-        self.chrome.script.evaluate(expression=open_picker, target=tab, await_promise=False, user_activation=True)
+        self._run_in_page(open_picker, user_activation=True)
+
+    def _run_in_page(self, script: str, *, user_activation: bool = False) -> Any:
+        """Run a script as the page's own code. Its result must be representable in JSON."""
+        outcome = self.chrome.script.evaluate(
+            expression=f"(async () => {{ {script}\n}})().then(value => JSON.stringify(value ?? null))",
+            target={"context": self.chrome.current_window_handle},
+            await_promise=True,
+            user_activation=user_activation,
+        )
+        if outcome["type"] == "exception":
+            raise JavascriptException(outcome["exceptionDetails"]["text"])
+        return json.loads(outcome["result"]["value"])
+
+    def run(self, script: str) -> Any:
+        if "import(" in script:  # the driver's sandbox would load a second copy of the module, without the page's state
+            return self._run_in_page(script)
+        return super().run(script)
 
     def send_cdp(self, command: str, **arguments: Any) -> Any:
         pytest.skip(f"Firefox has no {command}, a command of the Chrome DevTools Protocol")
@@ -192,6 +218,9 @@ class FirefoxBrowser(Browser):
             self.wait(f"the choice of {path}", lambda: self.run("return window.dropPicker.files.length"))
             self.run("window.filesToDrop.push(window.dropPicker.files[0])")
         self.chrome.execute_script(_DROP, self.find(css))
+
+    def drag(self, source: WebElement, target: WebElement) -> None:
+        self.chrome.execute_script(_DRAG, source, target)
 
     def choose_folder(self, css: str, path: Path) -> None:
         self._pick(path, f"document.querySelector({css!r}).click()")

@@ -155,8 +155,7 @@ def test_actions_apply_to_a_multiple_selection(browser: Browser, cluster: LocalC
     wait_until("all back", lambda: stored_names() == before)
 
     browser.find(NAME, "c.txt")
-    drag = ActionChains(browser.chrome)
-    drag.drag_and_drop(browser.find(f"{ROW} .size", "1 B"), browser.find(f"{ROW}.directory .name")).perform()
+    browser.drag(browser.find(f"{ROW} .size", "1 B"), browser.find(f"{ROW}.directory .name"))
     wait_until("what was dragged", lambda: stored_names("/several/box") == ["a.txt", "old.txt"])
     browser.find(".notice", "Moved")
     browser.press(Keys.CONTROL + "z")

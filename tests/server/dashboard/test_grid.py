@@ -146,8 +146,7 @@ def test_grid_works_with_keyboard_and_mouse(browser: Browser, cluster: LocalClus
     actions.key_up(Keys.CONTROL).perform()
     browser.find("#selected", "2 selected")
     assert len(browser.chrome.window_handles) == 1
-    drag = ActionChains(browser.chrome)
-    drag.drag_and_drop(browser.find(NAME, "f3.txt"), browser.find(NAME, "box")).perform()
+    browser.drag(browser.find(NAME, "f3.txt"), browser.find(NAME, "box"))
     wait_until("what was dragged", lambda: [entry.name for entry in client.list("/tiles/box")] == ["f2.txt", "f3.txt"])
     browser.find(NAME, "f4.txt").send_keys(Keys.F2)
     browser.press("named", Keys.ENTER)
