@@ -160,7 +160,7 @@ def test_empty_table_is_hidden_while_an_error_is_shown(
         browser.click("#views a", "Files")
         browser.find("#views a[aria-current]", "Files")
         browser.open(f"{cluster.url}/#{view}")
-        browser.find(".notice.bad", "blocked")
+        browser.find(".table-state .bad", "blocked")
         assert not browser.find_all(shown)
 
 

@@ -295,7 +295,7 @@ def test_deleted_files_are_previewed_and_compared(browser: Browser, cluster: Loc
         "huge.log": (b"x" * (2**20 + 1), b"x", "too large to compare here"),
         "same.txt": (b"x", b"x", "identical"),
         "rewritten.txt": (b"a\n" * 2600, b"b\n" * 2600, "too many changes"),
-        "koi8.txt": ("да".encode("koi8-r"), "нет".encode("koi8-r"), "1 line added"),
+        "koi8.txt": ("да".encode("koi8-r"), "нет".encode("koi8-r"), "not valid UTF-8"),
     }
     for name, (old, new, _) in files.items():
         client.write(f"/gone/{name}", old, parents=True)
