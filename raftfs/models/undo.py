@@ -40,13 +40,17 @@ class ChangeList(_Page[AuthorEvent]):
 class UndoRequest(_Request):
     """Undo the changes of ``author`` after the revision ``since``, up to ``until`` (by default, up to now). ``author``
     is a token's name, ``person:PROVIDER:SUB`` or ``root:root``. ``cursor`` is the ``next`` value of the previous
-    response; the other fields must stay the same."""
+    response; the author and the range must stay the same.
+
+    ``if_plan``: change nothing unless this page still has the ``plan`` that a dry run with the same cursor returned.
+    """
 
     author: str = Field(min_length=1)
     since: _StoreRevision
     until: _StoreRevision | None = None
     dry_run: bool = False
     cursor: str | None = None
+    if_plan: str | None = None
 
 
 class UndoneChange(_Response):
@@ -75,6 +79,8 @@ class UndoResult(_Response):
     - ``started``, ``revision``: the revisions before the undo and now. Undoing the caller's changes between them
       reverses the undo.
     - ``snapshot``: the snapshot taken before the first change, if any. It expires after seven days.
+    - ``plan``: identifies what one page changes; see ``if_plan``. Null if the page only completes, path by path, the
+      move or restore of a whole directory that an earlier page had planned.
     """
 
     changes: list[UndoneChange]
@@ -82,3 +88,4 @@ class UndoResult(_Response):
     started: StoreRevision
     revision: StoreRevision
     snapshot: str | None
+    plan: str | None = None

@@ -72,6 +72,7 @@ def undo(
     if not (dry_run or yes or (sys.stdin.isatty() and not output.is_json_mode())):
         raise typer.BadParameter("pass --yes to confirm the undo, or --dry-run to preview it")
     first, last = connection.run_with_client(lambda client: _resolve_range(client, since, until))
+    plan = None
     if dry_run or not yes:
         plan = connection.run_with_client(
             lambda client: client.history.undo(author, since=first, until=last, dry_run=True)
@@ -81,6 +82,8 @@ def undo(
             return _report(plan, author, lines)
         for line in lines[:_PREVIEW_PATHS_MAX]:
             output.say(line)
+        if len(lines) > _PREVIEW_PATHS_MAX:
+            output.say(f"and {plural(len(lines) - _PREVIEW_PATHS_MAX, 'more path')}; --dry-run lists all")
         planned = Counter(one.result for one in plan.changes)
         actions = [f"{verb} {plural(planned[result], 'path')}" for result, verb in _PLANNED.items() if planned[result]]
         if left := len(plan.changes) - len(lines):
@@ -89,9 +92,8 @@ def undo(
 
     async def work(client: AsyncClient) -> tuple[UndoResult, str]:
         caller = await client.auth.whoami()
-        return await client.history.undo(author, since=first, until=last), _author_id(
-            caller.person or caller.name or ""
-        )
+        done = await client.history.undo(author, since=first, until=last, confirmed=plan)
+        return done, _author_id(caller.person or caller.name or "")
 
     done, caller = connection.run_with_client(work)
     counts = Counter(one.result for one in done.changes)

@@ -14,6 +14,7 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
+    PreconditionFailed,
     Pruned,
     RaftfsError,
 )
@@ -155,6 +156,7 @@ class History[C](Namespace[C]):
         since: Moment,
         until: Moment | None = None,
         dry_run: bool = False,
+        confirmed: models.undo.UndoResult | None = None,
         timeout: float | None = None,
     ) -> models.undo.UndoResult:
         """Undo the changes that ``changes`` lists, except at paths that someone else has changed afterwards. With
@@ -163,7 +165,13 @@ class History[C](Namespace[C]):
         The undo is not atomic. After an error, call it again with the same ``since`` to resume. Check the ``result`` of
         each of the returned ``changes``: a path that cannot be undone does not stop the others, and changes of shares,
         credentials and settings are only reported.
+
+        ``confirmed``: the result of a dry run. The undo then stops with PreconditionFailed before it does anything that
+        is not listed there, and ``until`` is by default the start of that dry run.
         """
+        if until is None and confirmed is not None:
+            until = confirmed.started
+        allowed = None if confirmed is None else {_identify(one) for one in confirmed.changes}
         body = build_model(
             models.undo.UndoRequest,
             author=author,
@@ -174,16 +182,37 @@ class History[C](Namespace[C]):
         changes: dict[tuple[str, ...], models.undo.UndoneChange] = {}
         while True:
             try:
+                if allowed is not None:
+                    body.if_plan = await self._check_plan(body, allowed, timeout)
                 page = await self._write("POST", "/v1/undo", body, models.undo.UndoResult, timeout)
             except RaftfsError as error:
-                if not dry_run and (body.cursor is not None or error.outcome != "not_applied"):
+                # The plan also differs for the retry of a request that was applied, but whose response was lost.
+                is_stale_plan = isinstance(error, PreconditionFailed) and body.if_plan is not None
+                if not dry_run and (body.cursor is not None or is_stale_plan or error.outcome != "not_applied"):
                     error.outcome = "unknown"
                     error.detail += f". The undo may be partly done: repeat it, since revision {body.since}"
                 raise
             changes |= {_identify(one): one for one in page.changes}
             if page.next is None:
-                return page.model_copy(update={"changes": [*changes.values()]})
+                return page.model_copy(update={"changes": [*changes.values()], "plan": None})
             body.cursor = page.next
+
+    async def _check_plan(
+        self, body: models.undo.UndoRequest, allowed: set[tuple[str, ...]], timeout: float | None
+    ) -> str | None:
+        """Return the ``plan`` of an undo's next page. Raises PreconditionFailed if it does more than is ``allowed``."""
+        dry_run = body.model_copy(update={"dry_run": True, "if_plan": None})
+        page = await self._write("POST", "/v1/undo", dry_run, models.undo.UndoResult, timeout)
+        if page.plan is None:
+            return None
+        for change in page.changes:
+            if change.result in ("restored", "removed", "moved") and _identify(change) not in allowed:
+                raise PreconditionFailed(
+                    f"the undo has stopped, because its preview did not show that {change.path} would be "
+                    f"{change.result}",
+                    outcome="not_applied",
+                )
+        return page.plan
 
     @call
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:

@@ -84,7 +84,7 @@ class UndoRoutes(RouteGroup):
         "what is already undone is not reported again. Requires the `admin` role on `/`.",
         body=UndoRequest,
         responses={200: ResponseSpec("What this request has undone, or would undo.", UndoResult)},
-        raises=(errors.NotFound, errors.Pruned),
+        raises=(errors.NotFound, errors.Pruned, errors.PreconditionFailed),
     )
     async def undo(self, request: Request, write: WriteOptions, body: UndoRequest) -> Response:
         request.subject, reader = body.author, self.service.reader
@@ -96,6 +96,8 @@ class UndoRoutes(RouteGroup):
             return reader.run_query(plan_undo, selection, reader.revision(), cursor)
 
         page, _ = await self.service.files.query(paths.ROOT, ReadOptions(timeout_s=request.remaining_s()), plan)
+        if body.if_plan not in (None, page.digest()):
+            raise errors.PreconditionFailed("files have changed since the preview of the undo", outcome="not_applied")
         steps, following, snapshot = page.steps, page.next, f"{UNDO_SNAPSHOT_PREFIX}{started}"
         if not body.dry_run and any(step.operations for step in steps):
             await self._ensure_reversible(request, snapshot)
@@ -112,6 +114,7 @@ class UndoRoutes(RouteGroup):
                 "started": started,
                 "revision": reader.revision(),
                 "snapshot": snapshot if self._has_snapshot(snapshot) else None,
+                "plan": None if cursor.is_fallback else page.digest(),
             }
         )
 

@@ -81,6 +81,7 @@ class UndoDecider:
         self._authors: dict[int, Author | None] = {}
         self._is_delayed, self._load_event = cache(partial(is_delayed, db)), lru_cache(1)(partial(load_event, db))
         self._files_ended_by = lru_cache(1)(self._find_files_ended_by)
+        self._tree_restored_by = cache(self._find_tree_restored_by)
         self._restorable = set[tuple[str, int]]()  # the origins that files can return to, by path and event
         self.oldest: int = db.execute("SELECT oldest FROM pruning").fetchone()[0]
         self.lookups = 0
@@ -225,7 +226,7 @@ class UndoDecider:
         after = self.state(path, event.revision)
         if not self._starts_streak(path, before, after):
             return None
-        current = self.state(path, self._current)
+        current = self._state_when_reached(path, event)
         if current.is_equivalent(before):
             is_revoked = before.is_public and not current.is_public and _is_same_file(before, current)
             return UndoStep(path, "skipped", _STAYS_PRIVATE) if is_revoked else None
@@ -253,6 +254,26 @@ class UndoDecider:
             undelete = Undelete(path, event.since)
             return UndoStep(path, "restored", "", [Condition(path, exists=False)], [undelete], is_tree=True)
         return _step_between(path, current, before, event.since)
+
+    def _state_when_reached(self, path: str, event: Event) -> PathState:
+        """Return the state of a path once the undo has reached ``event``. A dry run has not reversed the later rename
+        or deletion of a directory above it, but must report what happens to the entries that return with it."""
+        current = self.state(path, self._current)
+        if not (current.is_absent and current.since > event.revision and self._is_own(current.since)):
+            return current
+        tree = self._tree_restored_by(current.since)
+        if tree is None or not paths.is_inside(path, tree):
+            return current
+        returned = self.state(path, current.since - 1)
+        return returned._replace(since=self._current, named=self._current, parent_named=self._current)
+
+    def _find_tree_restored_by(self, revision: int) -> str | None:
+        """Return the directory that comes back as a whole when the author's change at ``revision`` is reversed."""
+        event = self._load_event(revision)
+        if not (event.changes and event.changes[0].is_directory):
+            return None
+        step = self.reverse_in_one_operation(event)
+        return None if step is None else step.path
 
     def _has_ended_policies(self, bucket: str) -> bool:
         return any(one.ended_ms is not None for one in list_history_policies_in(self._db, bucket))

@@ -4,6 +4,7 @@ A moved file is only removed if its old path can be restored. Paths are otherwis
 path would delete the file.
 """
 
+import hashlib
 import sqlite3
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
@@ -38,12 +39,14 @@ _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.REVISIONS_MAX)]
 
 class UndoCursor(msgspec.Struct, frozen=True, array_like=True):
     """The position of an undo that began at the revision ``started``: at the newest event up to ``revision``. ``walk``
-    is None before that event, else the index of its current walk, which has last visited the entry ``last``."""
+    is None before that event, else the index of its current walk, which has last visited the entry ``last``.
+    ``is_fallback``: the event is reversed path by path, because its reversal in one operation was rejected."""
 
     started: _Number
     revision: _Number
     walk: _Number | None = None
     last: Annotated[list[str], msgspec.Meta(max_length=limits.PATH_BYTES_MAX)] | None = None
+    is_fallback: bool = False
 
 
 _cursor_decoder = msgspec.msgpack.Decoder(UndoCursor)
@@ -62,6 +65,11 @@ class UndoPage(NamedTuple):
     next: UndoCursor | None
     fallback: UndoCursor | None = None
     notices: Sequence[UndoStep] = ()
+
+    def digest(self) -> str:
+        """Identify what the page changes."""
+        changes = [(step.path, step.result) for step in self.steps if step.operations]
+        return hashlib.sha256(msgspec.msgpack.encode(changes)).hexdigest()
 
 
 class _Walk(NamedTuple):
@@ -97,6 +105,7 @@ class _Planner:
     def plan(self, cursor: UndoCursor) -> UndoPage:
         """Return the next steps. They concern different paths, because each is decided from the current tree."""
         steps, is_finished = dict[str, UndoStep](), True
+        is_fallback = cursor.is_fallback  # its pages need no confirmation, so they must not include another event
         for event in scan_events(self._db, self._selection, cursor.revision):
             following = UndoCursor(cursor.started, event.since)
             whole = None
@@ -106,7 +115,7 @@ class _Planner:
             if whole is not None and event.changes[0].is_directory:
                 if steps:
                     return UndoPage([*steps.values()], cursor)
-                return UndoPage([whole], following, UndoCursor(cursor.started, event.revision, 0))
+                return UndoPage([whole], following, UndoCursor(cursor.started, event.revision, 0, is_fallback=True))
             for step, position in [(whole, following)] if whole else self._visit(event, cursor):
                 if step is not None and steps.setdefault(step.path, step) is not step:
                     return UndoPage([*steps.values()], cursor)
@@ -117,7 +126,7 @@ class _Planner:
                     return UndoPage([*steps.values()], cursor)
             cursor, is_finished = following, event.since <= self._selection.since
             self._decider.lookups += (event.revision - event.since) // 10  # large events take long to decode
-            if self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
+            if is_fallback or self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
                 break
         return UndoPage([*steps.values()], None if is_finished else cursor)
 

@@ -13,9 +13,9 @@ from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from raftfs.server.state.rules import EVENTS_MIN, UNDO_REPLICATION_LAG_MS_MAX
-from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.copying.replication.standby_checker import EXPECTED_ERRORS, read_tree
 from tests.fault_injection.in_memory.cluster import InProcessCluster
-from tests.server.api.files.undo_site import Site, results, site, write_all
+from tests.server.api.files.undo_site import Site, change_randomly, results, site, write_all
 from tests.support.expendable_history import prune_expendable_history
 from tests.system.security.token_requests import ROOT, send
 
@@ -25,14 +25,6 @@ DAY_MS = 86_400_000
 with_seeds = pytest.mark.parametrize(
     "seeds", [range(1), pytest.param(range(1, 150), marks=pytest.mark.deep)], ids=["few", "many"]
 )
-
-
-async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
-    for _ in range(count):
-        with suppress(*EXPECTED_ERRORS):
-            async with client.transaction() as txn:
-                for _ in range(rng.choice([1, 1, 1, 2, 3])):
-                    add_random_operation(txn, rng)
 
 
 async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site: Site) -> None:

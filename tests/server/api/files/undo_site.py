@@ -1,7 +1,8 @@
 """A cluster with several authors, whose changes the tests undo."""
 
+import random
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -9,6 +10,7 @@ import pytest
 
 from raftfs import AsyncClient
 from raftfs.models.undo import UndoResult
+from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.token_requests import AUTH, ROOT
 
@@ -39,3 +41,11 @@ async def write_all(client: AsyncClient, *paths: str, data: bytes = b"") -> int:
 
 def results(done: UndoResult) -> dict[str, str]:
     return {one.path: one.result for one in done.changes}
+
+
+async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
+    for _ in range(count):
+        with suppress(*EXPECTED_ERRORS):
+            async with client.transaction() as txn:
+                for _ in range(rng.choice([1, 1, 1, 2, 3])):
+                    add_random_operation(txn, rng)
