@@ -93,19 +93,27 @@ class LifecycleList(_Response):
 
 
 class LifecyclePreviewRequest(_Request):
-    """The body of ``POST /v1/lifecycle/{path}``: the rules to try, and the ``next`` value of the previous page."""
+    """The body of ``POST /v1/lifecycle/{path}``: the rules to try, and the ``next`` value of the previous page.
+    ``list_paths``: return every affected path of the page."""
 
     rules: list[LifecycleRule] = Field(max_length=limits.LIFECYCLE_RULES_MAX)
     after: str = Field(default="", max_length=2 * limits.PATH_BYTES_MAX)
+    list_paths: bool | None = None
 
 
 class LifecyclePreview(_Response):
     """The files and noncurrent versions that rules would delete now: their number, size and the first few of their
-    paths. ``next``: null if the whole directory has been examined."""
+    paths. ``next``: null if the whole directory has been examined.
+
+    With ``list_paths``, ``file_paths`` has all of these files, and ``version_paths`` all paths that would lose versions
+    or delete markers.
+    """
 
     files: int = 0
     file_bytes: int = 0
     versions: int = 0
     version_bytes: int = 0
     examples: list[str] = Field(default_factory=list)
+    file_paths: list[str] = Field(default_factory=list)
+    version_paths: list[str] = Field(default_factory=list)
     next: str | None = None

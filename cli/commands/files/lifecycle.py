@@ -78,8 +78,10 @@ def set_rule(
         smaller_than=_parse_size(smaller_than, "--smaller-than"),
     )
     if dry_run:
-        found = connection.run_with_client(lambda client: client.admin.lifecycle.preview(path, [rule]))
-        output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))
+        found = connection.run_with_client(lambda client: client.admin.lifecycle.preview(path, [rule], list_paths=True))
+        lines = [f"  {one}" for one in found.file_paths]
+        lines += [f"  {one} (old versions)" for one in found.version_paths]
+        output.result(found, f"This rule would now delete {_amounts(found)}", *lines)
         return
     confirmation = Confirmation(yes=yes)
     if confirmation.is_interactive:

@@ -77,24 +77,28 @@ class LifecycleRules[C](Namespace[C]):
         path: StorePath,
         rules: Sequence[LifecycleRule],
         *,
+        list_paths: bool = False,
         pages_max: int | None = None,
         timeout: float | None = None,
     ) -> LifecyclePreview:
-        """Count what ``rules`` would delete below a directory now, without changing anything. ``pages_max``: stop after
-        this many requests, each of which examines up to 1,000 files. Raises NotFound, NotADirectory."""
+        """Count what ``rules`` would delete below a directory now, without changing anything. ``list_paths``: also
+        return every affected path. ``pages_max``: stop after this many requests, each of which examines up to 1,000
+        files. Raises NotFound, NotADirectory."""
         total, pages = LifecyclePreview(next=""), 0
         while total.next is not None and pages != pages_max:
-            body = build_model(LifecyclePreviewRequest, rules=list(rules), after=total.next)
+            body = build_model(
+                LifecyclePreviewRequest, rules=list(rules), after=total.next, list_paths=list_paths or None
+            )
             request = replace(json_request("POST", _url(path), body, timeout), mutation=False)
             page, pages = await self._fetch(request, LifecyclePreview), pages + 1
-            total = LifecyclePreview(
-                files=total.files + page.files,
-                file_bytes=total.file_bytes + page.file_bytes,
-                versions=total.versions + page.versions,
-                version_bytes=total.version_bytes + page.version_bytes,
-                examples=(total.examples + page.examples)[: limits.LIFECYCLE_EXAMPLES_MAX],
-                next=page.next,
-            )
+            total.files += page.files
+            total.file_bytes += page.file_bytes
+            total.versions += page.versions
+            total.version_bytes += page.version_bytes
+            total.examples = (total.examples + page.examples)[: limits.LIFECYCLE_EXAMPLES_MAX]
+            total.file_paths += page.file_paths
+            total.version_paths += page.version_paths
+            total.next = page.next
         return total
 
 

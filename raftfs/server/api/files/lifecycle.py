@@ -94,13 +94,16 @@ class LifecycleRoutes(RouteGroup):
             _require_directory(path, reader)
             shows = VisiblePast(reader, "list").entry_filter
             page = reader.run_query(scan_proposed_rules, path, rules, body.after, now_ms, shows)
-            examples = sorted({*(one.path for one in page.files), *page.histories})[: limits.LIFECYCLE_EXAMPLES_MAX]
+            file_paths = [one.path for one in page.files]
+            examples = sorted({*file_paths, *page.histories})[: limits.LIFECYCLE_EXAMPLES_MAX]
             return models.LifecyclePreview(
                 files=len(page.files),
                 file_bytes=page.file_bytes,
                 versions=page.versions,
                 version_bytes=page.version_bytes,
                 examples=examples,
+                file_paths=file_paths if body.list_paths else [],
+                version_paths=page.histories if body.list_paths else [],
                 next=page.next,
             )
 

@@ -32,7 +32,9 @@ def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: 
         ["/logs", "all", "*", ">1.0", "MiB", "never", "36h,", "keep", "2"],
     ]
     assert listed[-1].startswith("/logs: the last pass, at ")
-    assert "1 file (5 B)" in raftfs("lifecycle", "set", "/logs", "--expire", "1s", "--dry-run").out
+    summary, *paths = raftfs("lifecycle", "set", "/logs", "--expire", "1s", "--dry-run").out.splitlines()
+    assert "1 file (5 B)" in summary
+    assert paths == ["  /logs/index"]
     assert raftfs("lifecycle", "remove", "/logs", "--dry-run").out.count("Would remove") == 2
     assert raftfs("lifecycle", "remove", "/logs", "--id", "app/").code == 0
     (directory,) = json.loads(raftfs("lifecycle", "list", "--json").out)["directories"]

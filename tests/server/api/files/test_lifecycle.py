@@ -54,6 +54,9 @@ async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
                     transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
         found = await client.admin.lifecycle.preview("/logs", rules)
         assert (found.files, found.file_bytes, found.examples[0], found.next) == (count, 2 * count, "/logs/a0000", None)
+        assert found.file_paths == []
+        listed = await client.admin.lifecycle.preview("/logs", rules, list_paths=True)
+        assert listed.file_paths == [f"/logs/{half}{number:04}" for half in "ab" for number in range(count // 2)]
         assert (await client.admin.lifecycle.preview("/logs", rules, pages_max=1)).next is not None
         assert ((await client.admin.quotas.show("/logs")).files, await client.admin.lifecycle.list()) == (count, [])
 
