@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from itertools import batched
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from raftfs.client import AsyncClient, Client
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.server.state import lifecycle_records
 from raftfs.server.state.commands import Envelope, SetLifecycle, encode
+from raftfs.server.state.lifecycle.scan import LIFECYCLE_PAGE_FILES_MAX
 from raftfs.testing import LocalCluster
 from tests.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.dashboard.browser import Browser
@@ -43,7 +45,8 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
         age.form.requestSubmit();
     """)  # saves before the preview can appear
     browser.find("dialog .problem", "Check the preview")
-    assert f"{odd}/logs/a" in browser.find(".rule-preview", "would delete 2 files (2 KiB) now.").text
+    browser.find(".rule-preview", "would delete 2 files (2 KiB) now.")
+    assert browser.texts(".rule-preview li") == [f"{odd}/logs/a", f"{odd}/logs/b"]
     assert client.admin.lifecycle.show(odd).rules == []
     assert axe_violations(browser) == []
     browser.click("dialog button", "Save")
@@ -110,22 +113,29 @@ async def test_overdue_pass_and_paused_rules_are_shown(browser: Browser, tmp_pat
 
 
 @pytest.mark.deep
-def test_preview_lists_every_path_or_calls_them_examples(
-    browser: Browser, cluster: LocalCluster, client: Client
-) -> None:
-    paths = [f"/previewed/{name}" for name in ("a0", "a1", "a2", "a3", "a4", "a5", "a6", "b0", "b1", "b2", "b3")]
-    for path in paths:
-        client.write(path, b"x", parents=True)
+def test_preview_lists_every_path(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    paths = [f"/previewed/{number:04}" for number in range(LIFECYCLE_PAGE_FILES_MAX + 7)]
+    client.write(paths[0], b"old", parents=True)
+    for batch in batched(paths, 500, strict=False):
+        with client.transaction() as txn:
+            for path in batch:
+                txn.write(path, b"x")
     due = [LifecycleRule(id="all", expire_s=1)]
-    wait_until("the files are a second old", lambda: client.admin.lifecycle.preview("/previewed", due).files == 11)
+    wait_until("the files are old", lambda: client.admin.lifecycle.preview("/previewed", due).files == len(paths))
     log_in(browser, cluster, "lifecycle")
     browser.click("main button.main", "New rule")
     browser.press(Keys.CONTROL + "a")
     browser.press("/previewed", Keys.ENTER)
     browser.find("dialog h2", "Lifecycle rule for /previewed")
-    browser.press("all", Keys.TAB, "a", Keys.TAB, "1s")
-    assert browser.find(".rule-preview", "would delete 7 files").text.splitlines()[1:] == paths[:7]
+    browser.press("all", Keys.TAB, "1", Keys.TAB, "1s", Keys.TAB, "1s")
+    browser.find(".rule-preview", "would delete 7 files")
+    assert browser.texts(".rule-preview li") == paths[-7:]
+
     browser.find('dialog [placeholder="all files"]').send_keys(Keys.BACKSPACE)
-    shown = browser.find(".rule-preview", "would delete 11 files").text.splitlines()[1:]
-    assert shown == ["For example:", *paths[:10]]
+    browser.find(".rule-preview", "1 to 200 of 1,008")
+    listed = browser.texts(".rule-preview li")
+    while browser.find(".rule-preview button", "Next").is_enabled():
+        browser.click(".rule-preview button", "Next")
+        listed += browser.texts(".rule-preview li")
+    assert sorted(listed) == sorted([*paths, f"{paths[0]} (old versions)"])
     browser.click("dialog button", "Cancel")

@@ -1,18 +1,21 @@
 // Lists what one token or person has changed since a given time, and undoes it after a preview.
 
-import {getJson, postJson} from "../api/client.js";
+import {getJson} from "../api/client.js";
 import {getRetained} from "../history/pruned_entries.js";
 import {make, nameElement} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatQuantity, formatTime} from "../common/format.js";
 import {labelled} from "../common/tables.js";
-import {note, panel, table} from "./live_page.js";
+import {previewUndo, runUndo, UndoReport} from "./author_undo.js";
+import {note, panel, table, withCode} from "./live_page.js";
+import {PagedList} from "./paged_list.js";
 
 const DAY_MS = 86400_000;
 const PAGE_CHANGES = 200;
-const SHOWN_PATHS_MAX = 500;
 const DONE = {restored: "restored", removed: "removed", moved: "moved back"};
+const PLANNED = {restored: "Restore", removed: "Remove", moved: "Move back"};
+const PAST = {restored: "Restored", removed: "Removed", moved: "Moved back"};
 const LEFT = {conflict: "Conflict", lost: "Version lost", skipped: "Skipped", failed: "Failed"};
 
 let generation = 0; // responses for an earlier search are dropped
@@ -25,63 +28,78 @@ const listing = make("div", {class: "change-list"});
 
 const problem = error => make("p", {class: "problem", role: "alert"}, error.message);
 
-/** Create a button that is disabled while `run` is in progress. Its error appears above the list. */
-function actionButton(label, attributes, run) {
-  const button = make("button", {...attributes, async onclick() {
-    button.disabled = true;
-    await run().catch(error => outcome.append(problem(error)));
-    button.disabled = false;
-  }}, label);
-  return button;
-}
-
-// Several pages can report the same path, but each thing that was skipped needs its own row.
-const identify = ({path, result, detail}) => JSON.stringify([path, result, result === "skipped" ? detail : ""]);
-
-/** Send all requests of an undo or of its preview. Resolves to the last response, with the changes of all. */
-async function runUndo(selection, onProgress) {
-  const changes = new Map();
-  let page = {};
-  do {
-    page = await postJson("v1/undo", {...selection, cursor: page.next});
-    for (const change of page.changes) changes.set(identify(change), change);
-    onProgress?.(changes.size);
-  } while (page.next);
-  const all = [...changes.values()];
-  return {...page, done: all.filter(change => change.result in DONE), left: all.filter(change => !(change.result in DONE))};
-}
+/** Create a button whose error appears above the list. */
+const actionButton = (label, run) => make("button", {onclick: () => run().catch(error => outcome.append(problem(error)))}, label);
 
 const formatPaths = count => formatQuantity(count, "path");
 
 const summarize = done => Object.entries(DONE).map(([result, text]) => [done.filter(change => change.result === result).length, text])
   .filter(([count]) => count).map(([count, text]) => `${formatPaths(count)} ${text}`).join(", ");
 
-const leftTable = left => left.length ? [note(`${formatPaths(left.length)} left unchanged:`), table(["Path", "Reason", "Details"],
-  left.slice(0, SHOWN_PATHS_MAX).map(({path, result, detail}) => [nameElement(path), LEFT[result] ?? result, detail]))] : [];
+/** List changes of an undo, each with the word that `labels` has for its result. */
+function changeList(title, labels, changes) {
+  const row = ({path, result, detail}) =>
+    make("li", {}, `${labels[result] ?? result} `, nameElement(path), detail ? make("span", {class: "soft"}, " (", withCode(detail), ")") : null);
+  return new PagedList(title, page => make("ul", {}, page.map(row)), changes).element;
+}
+
+function leftTable(left) {
+  if (!left.length) return [];
+  const row = ({path, result, detail}) => [nameElement(path), LEFT[result] ?? result, make("span", {}, withCode(detail))];
+  const list = new PagedList("Left unchanged", page => table(["Path", "Reason", "Details"], page.map(row)), left);
+  return [note(`${formatPaths(left.length)} left unchanged:`), list.element];
+}
 
 async function ownAuthor() {
   const {person, name} = await getJson("v1/whoami");
   return person ?? (name === "root token" ? "root:root" : name?.replace(/^member /, "member:"));
 }
 
-async function undo(selection, progress) {
-  const caller = await ownAuthor(), showProgress = count => { progress.textContent = `${formatPaths(count)} processed…`; };
-  const {done, left, started, revision} = await runUndo(selection, showProgress).catch(error => {
-    throw new Error(`${error.message}. The undo may be partly done, and is safe to repeat.`);
-  });
-  const reverse = () => askToUndo({author: caller, since: started, until: revision}, "Reverse the undo?");
-  outcome.replaceChildren(make("div", {class: "fields"}, make("p", {}, done.length ? `Undone: ${summarize(done)}.` : "Nothing was undone."),
-    caller && done.length ? actionButton("Reverse this undo", {}, reverse) : null), ...leftTable(left));
+/** Show what an undo has done, with a button that reverses it. `caller`: the author of the undo. */
+function showOutcome({done, left, started, revision}, caller) {
+  const reverse = () => askToUndo({author: caller, since: started, until: revision}, "Reverse the undo?",
+    `This undoes everything that ${caller} changed while the undo was running.`);
+  outcome.replaceChildren(make("div", {class: "fields undone"}, make("p", {}, done.length ? `Undone: ${summarize(done)}.` : "Nothing was undone."),
+    caller && done.length ? actionButton("Reverse this undo", reverse) : null), changeList("Undone", PAST, done), ...leftTable(left));
 }
 
-async function askToUndo(selection, title) {
-  outcome.querySelector(".problem")?.remove();
-  const {done, left, started} = await runUndo({...selection, dry_run: true});
-  if (!done.length) return outcome.replaceChildren(make("p", {}, left.length ? "Nothing can be undone." : "There is nothing to undo."), ...leftTable(left));
+/** Preview an undo, and carry it out if the user confirms. `report`: what earlier attempts at this undo have done. */
+async function askToUndo(selection, title, explanation, report = new UndoReport()) {
+  const mine = generation;
   const progress = make("p", {class: "soft", role: "status"});
-  showForm(title, "Undo changes", () => undo({until: started, ...selection}, progress), make("p", {}, `Preview: ${summarize(done)}.`),
-    left.length ? make("p", {class: "warn"}, `${formatPaths(left.length)} will be left unchanged, because of later changes by others, missing versions, or shares and settings that an undo does not reverse.`) : null,
-    make("p", {class: "soft"}, "The undo can itself be reversed. If the token was stolen, revoke it first."), progress);
+  function showProgress({size}) {
+    progress.textContent = `${formatPaths(size)} processed…`;
+    return mine === generation && outcome.checkVisibility();
+  }
+
+  outcome.querySelector("p.problem")?.remove();
+  outcome.append(progress);
+  const preview = await previewUndo(selection, showProgress).finally(() => progress.remove());
+  if (!showProgress(preview)) return;
+  progress.textContent = "";
+  const {done, left} = preview;
+  if (!done.length) {
+    // The last undo can still be reversed.
+    return outcome.replaceChildren(...outcome.querySelectorAll(".undone"), make("p", {}, left.length ? "Nothing can be undone." : "There is nothing to undo."), ...leftTable(left));
+  }
+
+  async function undo() {
+    const previewed = {until: preview.started, ...selection};
+    const caller = await ownAuthor();
+    const isComplete = await runUndo(previewed, preview, report, showProgress).catch(error => {
+      error.message += ". The undo may be partly done, and is safe to repeat.";
+      throw error;
+    });
+    showOutcome(report, caller);
+    if (isComplete) return;
+    outcome.prepend(make("div", {class: "fields problem", role: "alert"},
+      "The undo has stopped before its end, because it would do more than its preview showed.",
+      actionButton("Preview the rest…", () => askToUndo(previewed, title, explanation, report))));
+  }
+
+  showForm(title, "Undo changes", undo, make("p", {}, `Preview: ${summarize(done)}.`), changeList("To be undone", PLANNED, done),
+    ...left.length ? [make("p", {class: "warn"}, `${formatPaths(left.length)} will be left unchanged:`), changeList("To be left unchanged", LEFT, left)] : [],
+    make("p", {class: "soft"}, explanation), progress);
 }
 
 const describe = ({change, detail}) => detail ? `${change}: ${detail}` : change;
@@ -98,14 +116,15 @@ async function showChanges(selection, mine, rows = [], until = undefined) {
     [rows, until] = [[...rows, ...changeRows(page.events)], page.next];
   } while (until !== null && rows.length < wanted);
   if (!rows.length) {
-    const {left} = await runUndo({...selection, dry_run: true}); // it also reports copied shares, and deletions by rules
+    const {left} = await previewUndo(selection, () => mine === generation); // it also reports copied shares, and deletions by rules
     if (mine !== generation) return;
     return listing.replaceChildren(emptyState("history", "No changes", `${selection.author} has changed no files since that time.`), ...leftTable(left));
   }
-  listing.replaceChildren(make("div", {class: "fields undo-actions"},
-    actionButton("Undo these changes…", {}, () => askToUndo(selection, `Undo the changes by ${selection.author}?`))),
+  const ask = () => askToUndo(selection, `Undo the changes by ${selection.author}?`,
+    "The undo can itself be reversed. If the token was stolen, revoke it first.");
+  listing.replaceChildren(make("div", {class: "fields undo-actions"}, actionButton("Undo these changes…", ask)),
   table(["Path", "Change", "Time"], rows),
-  until === null ? "" : make("div", {class: "fields undo-actions"}, actionButton("Show more", {}, () => showChanges(selection, mine, rows, until))));
+  until === null ? "" : make("div", {class: "fields undo-actions"}, actionButton("Show more", () => showChanges(selection, mine, rows, until))));
 }
 
 async function search(event) {

@@ -1,16 +1,16 @@
 // The dialogs that add, edit and remove a lifecycle rule. The form previews what the rule would delete.
 
-import {request} from "../api/client.js";
+import {postJson} from "../api/client.js";
 import {amountField, DURATION} from "../common/amount_fields.js";
-import {make, nameElement} from "../common/dom.js";
+import {escapeInvisible, make, nameElement} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
 import {describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
+import {PagedList} from "./paged_list.js";
 
 const PREVIEW_DELAY_MS = 300;
-const PREVIEW_PAGES_MAX = 100;
-const EXAMPLES_MAX = 10;
+const PREVIEW_PAGES_MAX = 100; // loaded in a row, until the user asks for more
 const COUNTERS = ["files", "file_bytes", "versions", "version_bytes"];
 
 function describePreview(total, isComplete) {
@@ -18,47 +18,64 @@ function describePreview(total, isComplete) {
   return `This rule would delete nothing now${isComplete ? "" : " in the part of the folder that has been checked"}.`;
 }
 
-/** Return true if the rule may delete something at other paths than the listed ones. */
-const hasOnlyExamples = ({examples, files, versions, next}) => examples.length > 0 && (next !== null || examples.length < files + versions);
+const pathRow = ({path, note}) => make("li", {}, nameElement(path), note ? make("span", {class: "soft"}, note) : null);
 
-/** Shows what a rule would delete below `path`, counting page by page until another rule is shown or the dialog closes. */
+/** Lists what a rule would delete below `path`, page by page until another rule is shown or the dialog closes. */
 class Preview {
-  element = make("div", {class: "rule-preview", role: "status"});
+  #summary = make("p", {role: "status"});
+  #moreButton = make("button", {type: "button"}, "Check more files");
+  #scan = null; // the rule that is being previewed, and what it has found so far
+  element = make("div", {class: "rule-preview"}, this.#summary);
   shown = ""; // the rule that the element describes, as JSON
-  #generation = 0;
 
   constructor(path) { this.path = path; }
 
   clear(text) {
-    this.#generation += 1;
+    this.#scan = null;
     this.shown = "";
-    this.element.replaceChildren(make("p", {class: "soft"}, text));
+    this.#summary.textContent = escapeInvisible(text);
+    while (this.#summary.nextSibling) this.#summary.nextSibling.remove();
   }
 
   /** Resolves after the first page, to true if the rule is known to delete nothing. */
   async show(rule) {
     this.clear("Counting…");
-    const total = {examples: [], next: "", ...Object.fromEntries(COUNTERS.map(name => [name, 0]))};
-    await this.#count(rule, total, this.#generation, 1);
-    return total.next === null && !total.files && !total.versions;
+    const list = new PagedList("Paths that the rule would delete", page => make("ul", {}, page.map(pathRow)));
+    const scan = {rule, list, next: "", ...Object.fromEntries(COUNTERS.map(name => [name, 0]))};
+    this.#scan = scan;
+    this.#moreButton.hidden = true;
+    this.#moreButton.onclick = () => this.#loadMore(scan);
+    this.element.append(list.element, this.#moreButton);
+    await this.#loadPage(scan);
+    const isHarmless = scan.next === null && !scan.files && !scan.versions;
+    this.#loadMore(scan);
+    return isHarmless;
   }
 
-  async #count(rule, total, generation, pages) {
-    try {
-      const page = await (await request("POST", lifecycleUrl(this.path), {json: {rules: [rule], after: total.next}})).json();
-      for (const name of COUNTERS) total[name] += page[name];
-      total.examples = [...total.examples, ...page.examples].slice(0, EXAMPLES_MAX);
-      total.next = page.next;
-    } catch (error) {
-      if (generation === this.#generation) this.clear(`No preview: ${error.message}`);
-      if (pages === 1) throw error;
+  async #loadMore(scan) {
+    const isUnfinished = () => scan === this.#scan && scan.next !== null && this.element.isConnected;
+    if (!isUnfinished()) return;
+    this.#moreButton.hidden = true;
+    for (let pages = 0; pages < PREVIEW_PAGES_MAX && isUnfinished(); pages++) {
+      await this.#loadPage(scan).catch(() => { /* the preview shows the error */ });
     }
-    if (generation !== this.#generation || !this.element.isConnected) return;
-    this.shown = JSON.stringify(rule);
-    this.element.replaceChildren(make("p", {}, describePreview(total, total.next === null)),
-      ...hasOnlyExamples(total) ? [make("p", {class: "soft"}, "For example:")] : [],
-      ...total.examples.map(path => make("div", {class: "soft"}, nameElement(path))));
-    if (total.next !== null && pages < PREVIEW_PAGES_MAX) this.#count(rule, total, generation, pages + 1);
+    if (isUnfinished()) this.#moreButton.hidden = false;
+  }
+
+  async #loadPage(scan) {
+    let page;
+    try {
+      page = await postJson(lifecycleUrl(this.path), {rules: [scan.rule], after: scan.next, list_paths: true}, {isRead: true});
+    } catch (error) {
+      if (scan === this.#scan) this.clear(`No preview: ${error.message}`);
+      throw error;
+    }
+    for (const name of COUNTERS) scan[name] += page[name];
+    scan.next = page.next;
+    if (scan !== this.#scan) return;
+    scan.list.add([...page.file_paths.map(path => ({path})), ...page.version_paths.map(path => ({path, note: " (old versions)"}))]);
+    this.#summary.textContent = describePreview(scan, scan.next === null);
+    this.shown = JSON.stringify(scan.rule);
   }
 }
 
