@@ -7,20 +7,25 @@ import {formatCount, formatTime} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
-import {hasRole} from "../api/permissions.js";
+import {hasRole, hasRoleAnywhere, homeDirectory} from "../api/permissions.js";
 import {fillTable, labelled, loadTable, tableView} from "../common/tables.js";
+import {pointInTimeUrl} from "../history/point_in_time.js";
+import {askToRestore} from "./snapshot_restore.js";
 import {lockWarning, schedulePage} from "./snapshot_schedule.js";
 
 const body = make("tbody");
 
 function makeRow({name, revision, created_ms, expires_ms, locked, scheduled}) {
   const lockLabel = locked ? "Extend lock" : "Lock";
+  const isAdmin = hasRole("admin", "/");
   return make("tr", {}, make("th", {scope: "row"}, name), make("td", {}, formatCount(revision)), make("td", {}, formatTime(created_ms)),
     make("td", {}, expires_ms === null ? "never" : formatTime(expires_ms)),
     make("td", {}, (scheduled ? "Scheduled" : "Manual") + (locked ? ", locked" : "")),
-    make("td", {}, hasRole("admin", "/") ? make("div", {class: "buttons"},
-      make("button", {"aria-label": `${lockLabel} ${name}`, onclick: () => askToLock({name, revision, expires_ms}, lockLabel)}, lockLabel),
-      locked ? null : make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete")) : null));
+    make("td", {}, make("div", {class: "buttons"},
+      make("a", {class: "button", "aria-label": `Browse ${name}`, href: pointInTimeUrl(homeDirectory(), revision)}, "Browse"),
+      hasRoleAnywhere("writer") ? make("button", {"aria-label": `Restore ${name}`, onclick: () => askToRestore(name, revision)}, "Restore") : null,
+      isAdmin ? make("button", {"aria-label": `${lockLabel} ${name}`, onclick: () => askToLock({name, revision, expires_ms}, lockLabel)}, lockLabel) : null,
+      isAdmin && !locked ? make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete") : null)));
 }
 
 const reload = () =>
