@@ -11,14 +11,15 @@ from typing import Final
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.common import buckets, paths
+from raftfs.client.api.admin.tokens import parse_grants
+from raftfs.common import buckets, input_mistakes, paths
 from raftfs.common.net.tokens import public_share_name
 from raftfs.models import Entry
 from raftfs.models.binding_conditions import is_editable, reject_editable_claims
 from raftfs.models.buckets import is_new_bucket_name
 from raftfs.models.public_access import PublicSource
 from raftfs_cli.arguments.history_limits import with_limits
-from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
+from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec, KeySpec, TokenSpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
 from raftfs_cli.terminal.history_policy import describe_policy
 from raftfs_cli.terminal.public_access import reporting_activation
@@ -66,6 +67,8 @@ class Reconciler:
         """Credentials and bindings come last, so that nobody can write before the directories are protected."""
         yield "cluster", self._await_quorum
         yield from ((f"binding {one.name}", partial(self._check_binding, one)) for one in file.bindings)
+        yield from ((one.path, partial(self._check_bucket_settings, one)) for one in file.directories)
+        yield "grants", partial(self._check_grants, file)
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
         steps = (
@@ -271,6 +274,27 @@ class Reconciler:
         await self._client.admin.bindings.create(
             spec.name, spec.provider, grants=spec.grants, conditions=spec.all_conditions, trust_claims=spec.trust_claims
         )
+
+    async def _check_bucket_settings(self, spec: DirectorySpec) -> None:
+        """Reject the mistakes that the cluster would reject, before anything has changed."""
+        for mistake in input_mistakes.in_bucket_settings(spec.bucket_settings().to_configuration()):
+            entry = await self._find(spec)
+            if mistake not in input_mistakes.in_bucket_metadata(entry.metadata if entry else {}):
+                raise errors.InvalidRequest(mistake.message)
+
+    async def _check_grants(self, file: ApplyFile) -> None:
+        """Like ``_check_bucket_settings``. A directory of the file exists by the time that its grants are set."""
+        specs: list[KeySpec | TokenSpec | BindingSpec] = [*file.keys, *file.tokens, *file.bindings]
+        granted = [grant.prefix for spec in specs for grant in parse_grants(spec.grants)]
+        for mistake in input_mistakes.in_grant_paths(granted):
+            path = mistake.unless_exists or mistake.value
+            if any(paths.is_inside(one.path, path) for one in file.directories) or await self._client.exists(path):
+                continue
+            stored = [grant for one in await self._client.admin.tokens.list() for grant in one.grants]
+            if file.bindings:
+                stored += [grant for one in await self._client.admin.bindings.list() for grant in one.grants]
+            if not any(grant.prefix == mistake.value for grant in stored):
+                raise errors.InvalidRequest(mistake.message)
 
     async def _check_binding(self, spec: BindingSpec) -> None:
         """Reject what the cluster would reject, before anything has changed. That depends on its other bindings."""

@@ -88,4 +88,5 @@ class Since:
     RESTORES_KEEP_SETTINGS: Final = 11  # a restored directory takes over quotas, lifecycle rules and the creation time
     INTERRUPTIONS: Final = 11  # a lag report has the reason why its replicator keeps failing
     INTERMEDIATE_SAVES: Final = 11  # pruning counts the saves of a mount's open file apart from other versions
+    UNIQUE_SNAPSHOTS: Final = 11  # creating a snapshot again is an error, and never shortens it
     CHECKSUMS_OF_CONTENT: Final = 11  # metadata that is written back does not give other content an S3 checksum

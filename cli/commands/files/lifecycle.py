@@ -65,8 +65,6 @@ def set_rule(
     if "" in (path, prefix):  # an unset shell variable must not select all files
         raise typer.BadParameter("the path and --prefix must not be empty; for all files, use / or omit --prefix")
     prefix = prefix or ""
-    if prefix.startswith("/") or "*" in prefix:
-        raise typer.BadParameter("must be relative to the directory and have no wildcards: app/", param_hint="--prefix")
     rule = build_model(
         LifecycleRule,
         id=id_ or prefix[: limits.LIFECYCLE_ID_CHARS_MAX] or "all",

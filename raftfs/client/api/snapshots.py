@@ -28,10 +28,10 @@ class SnapshotCatalog[C](Namespace[C]):
         ``at``. The ``revision`` of the result remains readable until the snapshot is deleted. The name must not be a
         number or a relative time such as ``1d`` or ``today``, which ``at`` would no longer reach.
 
-        ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
-        revision exists, its expiry is updated. ``locked``: nobody can delete the snapshot or shorten its lifetime,
-        which can be at most 366 days. Raises AlreadyExists if the name is in use for a different revision, ObjectLocked
-        and Pruned.
+        ``expires_s``: delete the snapshot automatically after this many seconds. ``locked``: nobody can delete the
+        snapshot or shorten its lifetime, which can be at most 366 days. To lock an existing snapshot or to keep it
+        longer, pass its name and its ``revision``. Raises AlreadyExists for any other use of an existing name,
+        ObjectLocked and Pruned.
         """
         resolved = await self._client._resolve_revision(revision, at, timeout)
         body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s, locked=locked or None)

@@ -4,6 +4,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import unquote, urlencode
@@ -18,6 +19,9 @@ from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.common.redaction import redact
 from raftfs.limits import INLINE_BYTES_MAX
 lazy from raftfs.client.http.pending_request import PendingRequest
+
+IS_EXACT_COPY: Final = ContextVar("is_exact_copy", default=False)
+"""Set while settings are copied from another cluster or a backup; see ``headers.EXACT_COPY``."""
 
 _SUCCESS_BY_METHOD: Final = {"GET": frozenset({200}), "HEAD": frozenset({200}), "DELETE": frozenset({204})}
 _WRITE_SUCCESS: Final = frozenset({200, 201})

@@ -30,7 +30,7 @@ from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.fencing import default_lease_claim
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.request import Request
+from raftfs.client.http.request import IS_EXACT_COPY, Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.retry import NOT_SENT, UNAVAILABLE_REASON, AttemptFailure, CallDeadline, RetryState
@@ -64,7 +64,7 @@ from raftfs.common.outgoing.retry_rule import (
 )
 from raftfs.common.outgoing.sessions import CONNECT_ERRORS, NodeResponse
 from raftfs.common.outgoing.uploads import parse_upload_offset
-from raftfs.common.protocol.headers import AUTH, AUTH_REQUIRED, GRANTS_DIGEST
+from raftfs.common.protocol.headers import AUTH, AUTH_REQUIRED, EXACT_COPY, GRANTS_DIGEST
 from raftfs.common.protocol.misses import parse_miss, with_miss
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
 from raftfs.common.protocol.routes import ROUTES, Delivery
@@ -320,6 +320,8 @@ class Transport:
             headers.setdefault("Idempotency-Key", make_key())
             if (claim := default_lease_claim()) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):
                 headers.setdefault("Raftfs-Lease", claim)
+            if IS_EXACT_COPY.get():
+                headers[EXACT_COPY] = "true"
         if request.body is not None:
             headers.setdefault("Content-Type", DEFAULT_CONTENT_TYPE)
             if request.body.size is not None:

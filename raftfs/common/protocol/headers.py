@@ -71,7 +71,8 @@ WANTS_AUTHORS: Final = "Raftfs-Authors"
 AUTHOR: Final = "Raftfs-Author"
 
 EXACT_COPY: Final = "Raftfs-Exact-Copy"
-"""Marks staged data of a restore, an import or a replicator, which quotas do not limit. Ignored without ``admin:/``."""
+"""Marks a write of a restore, an import or a replicator. Its settings are not checked for ``input_mistakes``. With
+``admin:/``, quotas do not limit its staged data."""
 
 SPARES_SETTINGS: Final = "Raftfs-Spares-Settings"
 """Rejects a transaction that removes a directory with settings of its own. Not part of the public API."""

@@ -13,7 +13,7 @@ from typing import Final
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
-from raftfs.client.http.request import json_request
+from raftfs.client.http.request import IS_EXACT_COPY, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common import buckets
 from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, SECTIONS, Change, compare, records_by_key
@@ -233,7 +233,8 @@ class _Writer:
             if change.new is None:
                 await self._remove(change)
             else:
-                await self._write(change)
+                with IS_EXACT_COPY.set(True):
+                    await self._write(change)
         except _REJECTIONS as error:
             self._report(change, error)
             is_harmful = change.section in ACCESS_SECTIONS or change.section == "rules"

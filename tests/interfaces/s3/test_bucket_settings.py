@@ -144,3 +144,13 @@ def test_confirmed_settings_need_no_further_request(s3: Any, bucket: str, endpoi
         assert error_code(other.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
         s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": []})
         assert error_code(other.get_object, Bucket=bucket, Key="k") == "ServiceUnavailable"
+
+
+def test_origins_and_prefixes_that_never_match_are_rejected(s3: Any, bucket: str) -> None:
+    cors = {"CORSRules": [{"AllowedOrigins": ["https://example.org/"], "AllowedMethods": ["GET"]}]}
+    assert error_code(s3.put_bucket_cors, Bucket=bucket, CORSConfiguration=cors) == "InvalidRequest"
+    rules = {"Rules": [{"Status": "Enabled", "Filter": {"Prefix": "app/*"}, "Expiration": {"Days": 1}}]}
+    put_rules = s3.put_bucket_lifecycle_configuration
+    assert error_code(put_rules, Bucket=bucket, LifecycleConfiguration=rules) == "InvalidRequest"
+    s3.put_object(Bucket=bucket, Key="app/*.log", Body=b"")
+    put_rules(Bucket=bucket, LifecycleConfiguration=rules)

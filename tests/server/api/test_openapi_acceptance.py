@@ -38,6 +38,7 @@ BEYOND_A_SCHEMA = re.compile(
             r"9223372036854775807|the cursor|object lock is not enabled|the root directory|/ cannot be",
             r"cannot be enabled for /|/ is not a bucket|into itself|is outside /|revision is 0|once it is configured",
             r"is not inside a bucket|has no stored token",
+            r"never matches|is not the name of a header",  # accepted where it is stored already
             # A string holds a document of its own.
             r"the policy cannot be parsed",
             # It depends on another parameter or field.

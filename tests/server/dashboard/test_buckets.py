@@ -149,7 +149,7 @@ def test_edits_keep_what_someone_else_changed_meanwhile(
     browser.find(SETTING, "2 of 10 files and 5 B of 1,000 B used, including kept versions")
 
     press(browser, "Edit: CORS")
-    theirs = [CorsRule(origins=["https://<b>theirs"], methods=["GET"])]
+    theirs = [CorsRule(origins=["https://theirs.example"], methods=["GET"])]
     client.buckets.set("team", cors=theirs)
     browser.click("dialog button", "Add rule")
     browser.press("https://mine", Keys.ENTER)

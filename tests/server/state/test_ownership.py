@@ -145,7 +145,7 @@ def test_reader_cannot_change_the_backup_snapshot_of_another_token(driver: Drive
     first, second = create_token(driver, "first", "reader:/"), create_token(driver, "second", "reader:/")
     snapshot = driver.do(SnapshotCreate("backup-1", expires_ms=HOUR_MS), token=first).snapshot
     assert snapshot is not None
-    for command in (SnapshotCreate("backup-1", snapshot.revision, 1), SnapshotDelete("backup-1")):
+    for command in (SnapshotCreate("backup-1", snapshot.revision, 2 * HOUR_MS), SnapshotDelete("backup-1")):
         assert driver.do(command, token=second).code is Code.FORBIDDEN
         assert driver.do(command, token=first).code is Code.OK
     assert driver.do(SnapshotCreate("backup-1", expires_ms=HOUR_MS), token=second).code is Code.CREATED

@@ -11,6 +11,7 @@ from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.http.request import IS_EXACT_COPY
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, Versioning
 from raftfs.copying.backup.archive.manifest import DirectoryLine, FileLine, VersionLine
@@ -151,7 +152,8 @@ class SettingsRestorer:
                 if present != record.rules:
                     self._omissions.add("lifecycle configuration", _KEPT, path)
                 return
-            await self._client.admin.lifecycle.set(path, disabled)
+            with IS_EXACT_COPY.set(True):
+                await self._client.admin.lifecycle.set(path, disabled)
         except (Forbidden, InvalidRequest, NotFound, TooLarge) as error:
             self._omissions.add("lifecycle configuration", error.detail, path)
             return

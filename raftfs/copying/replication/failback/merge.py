@@ -10,6 +10,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
 from raftfs.client.checksums import restated_checksums
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
+from raftfs.client.http.request import IS_EXACT_COPY
 from raftfs.client.http.uploading.private_uploads import Renewer
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.common import buckets, paths
@@ -250,7 +251,8 @@ class FailbackMerge:
             try:
                 txn = Transaction()
                 txn.configure_bucket(new.path, **{name: buckets.decode_setting(new.metadata, name)})
-                await self._commit(txn, new.author)
+                with IS_EXACT_COPY.set(True):
+                    await self._commit(txn, new.author)
             except (buckets.MalformedSetting, InvalidRequest, ObjectLocked) as error:
                 self._skip(new.path, f"its setting {name} was rejected: {error}")
 

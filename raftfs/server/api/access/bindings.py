@@ -19,6 +19,7 @@ from raftfs.models.sign_in import Binding, BindingList, BindingRequest
 from raftfs.server.api.access.revocation import write_revocation
 from raftfs.server.api.access.tokens import grants_json, lineage_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import Service, WriteOptions
 from raftfs.server.service.authorization import require_role
@@ -56,6 +57,7 @@ class BindingRoutes(RouteGroup):
             reject_editable_claims(conditions, self._claims_in_use(body.provider))
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
         command = binding_command(request.path, body.provider, conditions, grants)
+        await reject_new_mistakes(self.service, request, write, command)
         result = await write_revocation(self.service, command, write)
         stored = next(
             (one for one in self.service.reader.run_query(read_bindings, body.provider) if one.name == command.name),

@@ -13,6 +13,7 @@ from raftfs.server.api.access.revocation import write_revocation
 from raftfs.server.api.access.tokens import created_token_response, token_json
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, PERSON_SCHEMA
 from raftfs.server.service import WriteOptions
@@ -66,6 +67,7 @@ class PeopleRoutes(RouteGroup):
             digest=digest,
             expires_ms=None if body.expires_s is None else round(body.expires_s * 1000),
         )
+        await reject_new_mistakes(self.service, request, write, command)
         await self.service.proposer.write(command, write)
         return created_token_response(self.service, request, body.sha256)
 

@@ -15,6 +15,7 @@ from raftfs.server.api.access.revocation import require_replacement_ends_links, 
 from raftfs.server.api.access.s3_keys import restriction_of
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
@@ -125,6 +126,7 @@ class TokenRoutes(RouteGroup):
             is_issuer=bool(body.issuer),
             is_rotation=bool(body.rotate),
         )
+        await reject_new_mistakes(self.service, request, write, command)
         await require_replacement_ends_links(self.service, command, write)
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.run_query(find_token, name=body.name)

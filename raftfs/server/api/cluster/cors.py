@@ -3,6 +3,7 @@
 from raftfs.common.http import Request, Response, json_response
 from raftfs.models import CorsOrigins, CorsRequest
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import SetCorsOrigins
@@ -27,5 +28,7 @@ class CorsRoutes(RouteGroup):
         responses={200: ResponseSpec("The origins were set.", CorsOrigins)},
     )
     async def set(self, request: Request, write: WriteOptions, body: CorsRequest) -> Response:
-        await self.service.proposer.write(SetCorsOrigins(body.origins), write)
+        command = SetCorsOrigins(body.origins)
+        await reject_new_mistakes(self.service, request, write, command)
+        await self.service.proposer.write(command, write)
         return json_response({"origins": body.origins})

@@ -18,6 +18,7 @@ from raftfs.server.api.files.history_policies import history_policy_model
 from raftfs.server.api.files.object_lock import object_lock_configuration_command, object_lock_configuration_json
 from raftfs.server.api.files.quotas import quota_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import CURSOR, FLAG_SCHEMA, FRESHNESS_QUERY, int_schema
@@ -111,7 +112,9 @@ class BucketRoutes(RouteGroup):
         body = self._with_default_settings(body)
         steps: list[Operation] = [MakeDirectory(path)]
         if body.setting_names:
-            steps.append(configure_command(path, body, None))
+            configure = configure_command(path, body, None)
+            await reject_new_mistakes(self.service, request, write, configure)
+            steps.append(configure)
         steps.append(SetMetadata(path, {**buckets.CREATION_MARK}))
         if body.object_lock is not None:
             steps.append(object_lock_configuration_command(path, body.object_lock))
@@ -141,6 +144,7 @@ class BucketRoutes(RouteGroup):
         path = bucket_path(request)
         command = configure_command(path, body, body.if_match)
         require_role(required_actions.to_configure(command.names), path)
+        await reject_new_mistakes(self.service, request, write, command)
         await self.service.proposer.read_barrier_as_leader(write)
         if body.ownership == "BucketOwnerEnforced" and _shows_public_acl(self.service.reader, path, self._now_ms()):
             detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"

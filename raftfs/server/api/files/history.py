@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from raftfs import models
 from raftfs.common.buckets import MalformedSetting
 from raftfs.common.http import Request, Response, json_response
+from raftfs.common.input_mistakes import has_invisible_characters
 from raftfs.common.paths import normalize
 from raftfs.common.relative_times import parse_relative_time
 from raftfs.common.revisions import REVISION_AS_TEXT
@@ -239,31 +240,31 @@ class HistoryRoutes(RouteGroup):
     @json_write_endpoint(
         "POST /v1/snapshots",
         "Create a snapshot of the whole file tree, at the current or an earlier revision.",
-        text="The name of a new snapshot must not be a number, or a relative time such as `1d` or `today`.",
+        text="The name of a new snapshot must not be a number or a relative time such as `1d` or `today`, or begin or "
+        "end with whitespace. An existing name is an error, unless the request has that snapshot's `revision`, and "
+        "locks it or does not shorten its lifetime.",
         body=models.SnapshotRequest,
         raises=(AlreadyExists, Pruned, ObjectLocked),
         responses={
             201: ResponseSpec("The snapshot was created.", models.SnapshotEntry),
-            200: ResponseSpec("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
+            200: ResponseSpec("The snapshot already existed, and was extended or locked.", models.SnapshotEntry),
         },
     )
     async def create_snapshot(self, request: Request, write: WriteOptions, body: models.SnapshotRequest) -> Response:
-        if _is_number_or_relative_time(body.name):
-            await self._require_existing_snapshot(body.name, request)
+        if mistake := _find_mistake_in_name(body.name):
+            await self._require_existing_snapshot(body.name, mistake, request)
         expires_ms = None if body.expires_s is None else max(1, round(body.expires_s * 1000))
         command = command_from(SnapshotCreate, body, name=_check_snapshot_name(body.name), expires_ms=expires_ms)
         result = await self.service.proposer.write(command, write)
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
         return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
 
-    async def _require_existing_snapshot(self, name: str, request: Request) -> None:
-        """A snapshot's name wins over a time, so such a name would change what every client reads at that time. One
-        that exists already, also from a backup or a primary cluster, can still get a new expiry."""
+    async def _require_existing_snapshot(self, name: str, mistake: str, request: Request) -> None:
+        """A snapshot that has such a name already, also from a backup or a primary cluster, can still be extended."""
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
         if not any(one.name == name for one in found):
             raise InvalidRequest(
-                f"a snapshot cannot be named {name!r}, which means a revision or a relative time: use a name such as "
-                "before-import or 2026-12-01",
+                f"a snapshot cannot be named {name!r}, which {mistake}: use a name such as before-import or 2026-12-01",
                 outcome="not_applied",
             )
 
@@ -315,6 +316,14 @@ def _check_snapshot_name(name: str) -> str:
     if name.startswith(READ_HOLD_PREFIX):
         raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
     return name
+
+
+def _find_mistake_in_name(name: str) -> str | None:
+    if has_invisible_characters(name):
+        return "begins or ends with whitespace, or has a control character"
+    if _is_number_or_relative_time(name):  # a name wins over a time, so it would change what every client reads
+        return "means a revision or a relative time"
+    return None
 
 
 def _is_number_or_relative_time(name: str) -> bool:

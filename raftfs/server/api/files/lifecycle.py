@@ -13,6 +13,7 @@ from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.models import lifecycle as models
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes, require_no_new_mistakes
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
@@ -64,6 +65,7 @@ class LifecycleRoutes(RouteGroup):
     )
     async def put(self, request: Request, write: WriteOptions, body: models.LifecycleRequest) -> Response:
         command = command_from(SetLifecycle, body, path=normalize(request.path), rules=_to_records(body.rules))
+        await reject_new_mistakes(self.service, request, write, command)
         await self.service.proposer.write(command, write)
         return json_response(await when_cached(_read_lifecycle, command.path, self._now_ms(), self.service.reader))
 
@@ -92,6 +94,7 @@ class LifecycleRoutes(RouteGroup):
 
         def scan(reader: Reader) -> models.LifecyclePreview:
             _require_directory(path, reader)
+            require_no_new_mistakes(SetLifecycle(path, rules), reader)
             shows = VisiblePast(reader, "list").entry_filter
             page = reader.run_query(scan_proposed_rules, path, rules, body.after, now_ms, shows)
             file_paths = [one.path for one in page.files]

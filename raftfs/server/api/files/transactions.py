@@ -33,6 +33,7 @@ from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.conditions import etag_condition, to_object_condition
 from raftfs.server.api.protocol.entry_fields import entry_json, is_in_place_request
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.new_values import reject_new_mistakes
 from raftfs.server.api.protocol.object_lock import to_object_lock
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import (
@@ -210,6 +211,9 @@ class TransactionRoutes(RouteGroup):
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
         if SPARES_SETTINGS in request.headers:
             write = msgspec.structs.replace(write, spares_settings=True)
+        for one in body.operations:
+            if isinstance(one, shapes.BucketOperation):
+                await reject_new_mistakes(self.service, request, write, configure_command(one.path, one, None))
         command, result = await self._run_transaction(body, write)
         headers = revision_headers(result)
         if command.operations and (path := getattr(command.operations[-1], "path", None)):

@@ -80,8 +80,8 @@ class Forget(BaseCommand, frozen=True, tag="Forget"):
 @declare(Weight.LIGHT, Space.NONE, Changes.CONFIGURATION, Standby.ACCEPTS, since=1)
 class SnapshotCreate(BaseCommand, frozen=True, tag="SnapshotCreate"):
     """Keep the whole tree readable at ``revision`` (None: the current one), for ``expires_ms`` or until the snapshot is
-    deleted. If a snapshot with the same name and revision exists, only its expiry changes. ``locked``: no command can
-    delete the snapshot or shorten its lifetime."""
+    deleted. With the name and ``revision`` of an existing snapshot, it extends or locks that one. Before format 11, it
+    could also shorten it, and omit the revision. ``locked``: no command can delete it or shorten its lifetime."""
 
     name: str
     revision: int | None = None

@@ -218,9 +218,24 @@ class Snapshots:
         # Only an extension of the lock is allowed while it lasts.
         if not command.locked or (command.expires_ms or 0) < self._remaining_lock_ms(existing):
             self._require_unlocked(existing)
+        if self._meta.format >= Since.UNIQUE_SNAPSHOTS and not self._is_extension(command, existing):
+            raise Rejected(
+                Code.ALREADY_EXISTS,
+                f"snapshot {existing.name!r} already exists: use another name. It can only be locked or kept longer, "
+                f"by a request that names its revision, {existing.revision}",
+            )
         if existing.is_scheduled:  # with another lifetime, the schedule no longer bounds it
             self._require_free_slot()
         return self._store_lifetime(command, Code.OK)
+
+    def _is_extension(self, command: SnapshotCreate, existing: Snapshot) -> bool:
+        if command.revision is None:  # the revisions are equal only because no file has changed
+            return False
+        if command.locked or command.expires_ms is None:
+            return True
+        if existing.expires_at_ms is None:
+            return False
+        return self._meta.clock_ms + command.expires_ms >= existing.expires_at_ms
 
     def _insert(self, name: str, revision: int) -> None:
         self._db.execute(

@@ -357,3 +357,14 @@ def test_syntax_error_names_the_file_and_the_line(tmp_path: Path) -> None:
     file.write_text("[[directories]]\npath = \u201c/a\u201d\n", encoding="utf-8")
     with pytest.raises(ConfigError, match=r"apply\.toml is not valid TOML: Invalid value \(at line 2, column 8\)$"):
         load_apply_file(file)
+
+
+def test_values_that_never_work_are_rejected_before_any_change(raftfs: Raftfs, fs: Client) -> None:
+    directory = '[[directories]]\npath = "/typos"\n'
+    key = '[[keys]]\nid = "typos"\nsecret_env = "APP_SECRET"\ngrants = ["reader:/typos/a "]\n'
+    cors = 'cors = [{ origins = ["https://example.org/"], methods = ["GET"] }]\n'
+    for options in (["--dry-run"], []):
+        assert "never matches" in apply(raftfs, directory + cors, *options).err
+        assert "create it first" in apply(raftfs, directory + key, *options).err
+    assert not fs.exists("/typos")
+    assert converge(raftfs, '[[directories]]\npath = "/typos/a "\n' + key) == ["create directory", "create"]

@@ -52,7 +52,7 @@ def test_rules_are_read_back_as_they_were_written(s3: Any, bucket: str) -> None:
         rule("empty prefix", Prefix="", Expiration={"Date": FUTURE}, Status="Disabled"),
         rule("empty filter", Filter={}, Expiration={"ExpiredObjectDeleteMarker": True}),
         rule("no markers", Filter={"Prefix": ""}, Expiration={"ExpiredObjectDeleteMarker": False}),
-        rule("<&ü> ", Filter={"Prefix": " ü&"}, AbortIncompleteMultipartUpload={"DaysAfterInitiation": 7}),
+        rule("<&ü> ", Filter={"Prefix": "ü& "}, AbortIncompleteMultipartUpload={"DaysAfterInitiation": 7}),
         rule("x" * 255, Filter={"Tag": TAG}, NoncurrentVersionExpiration={"NoncurrentDays": 30}),
         rule("size", Filter={"ObjectSizeGreaterThan": 0}, NoncurrentVersionExpiration={"NewerNoncurrentVersions": 2}),
         rule("lone and", Filter={"And": {"Tags": [TAG]}}, **ONE_DAY),

@@ -121,5 +121,5 @@ async def test_existing_snapshot_named_like_a_relative_time_stays_usable(cluster
         await cluster.nodes["n1"].service.proposer.write(SnapshotCreate("1d", None, None), WriteOptions())
         await client.write("/f", b"later")
         assert await client.read("/f", at="1d") == b"in the snapshot"
-        assert (await client.snapshots.create("1d", at="1d", expires_s=600)).expires_ms is not None
+        assert (await client.snapshots.create("1d", at="1d")).name == "1d"
         await client.snapshots.delete("1d")

@@ -94,7 +94,7 @@ def test_clock_steps_do_not_end_a_lock(driver: Driver, is_reported: bool) -> Non
     )
     driver.assert_rejected(SnapshotDelete("s"), Code.OBJECT_LOCKED)
     assert not driver.reader.run_query(needs_pruning, driver.now_ms)
-    assert driver.do(SnapshotCreate("s", None, 3 * HOUR_MS, locked=True)).code is Code.OK
+    assert driver.do(SnapshotCreate("s", 0, 3 * HOUR_MS, locked=True)).code is Code.OK
     driver.do(SetClock(start_ms))
     driver.now_ms = start_ms
     driver.assert_rejected(SnapshotDelete("s"), Code.OBJECT_LOCKED)

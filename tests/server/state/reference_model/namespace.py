@@ -6,6 +6,7 @@ only the commands and result codes with the state machine.
 The model never prunes. ``oldest`` and ``whole`` are read from the machine, and ``retention`` checks them.
 """
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -679,6 +680,8 @@ class Model:
         revision = self.shown_revision(revision)
         present = self.snapshots.get(command.name)
         if present is not None and present[0] != revision:
+            raise ModelRejection(Code.ALREADY_EXISTS)
+        if present is not None and (command.revision is None or (expires_at_ms or math.inf) < (present[1] or math.inf)):
             raise ModelRejection(Code.ALREADY_EXISTS)
         if present is None and not self.is_retained(revision):
             raise ModelRejection(Code.PRUNED)
