@@ -3,7 +3,9 @@
 import asyncio
 import ipaddress
 from collections.abc import Hashable
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, TypeAlias
+
+lazy from cachetools import FIFOCache
 
 from raftfs.common.wording import plural
 from raftfs.common.workers import current_worker
@@ -17,29 +19,6 @@ Allowance: TypeAlias = Literal["requests", "renewals", "holds"]
 _TOLERANCE_S = 1e-9  # for rounding errors
 
 
-class _TimeTable(Protocol):
-    def get(self, key: Hashable, default: float) -> float: ...
-
-    def put(self, key: Hashable, time_s: float) -> None: ...
-
-
-class _LocalTimeTable:
-    """Holds one time for each of the ``keys_max`` most recently updated keys."""
-
-    def __init__(self, keys_max: int) -> None:
-        self._keys_max = keys_max
-        self._times_s: dict[Hashable, float] = {}  # least recently updated first
-
-    def get(self, key: Hashable, default: float) -> float:
-        return self._times_s.get(key, default)
-
-    def put(self, key: Hashable, time_s: float) -> None:
-        self._times_s.pop(key, None)
-        while len(self._times_s) >= self._keys_max:
-            del self._times_s[next(iter(self._times_s))]
-        self._times_s[key] = time_s
-
-
 class RateLimiter:
     """A per-caller rate limiter (GCRA). A caller may burst one second's worth of requests, then continue at an even
     rate. At most ``known_max`` callers are tracked; the least recently seen one is evicted first. With
@@ -47,7 +26,7 @@ class RateLimiter:
 
     def __init__(self, known_max: int, shared: SharedTimeTable | None = None) -> None:
         self._is_shared = shared is not None
-        self._paid_off_s: _TimeTable = shared or _LocalTimeTable(known_max)
+        self._paid_off_s = shared or FIFOCache[Hashable, float](known_max)
         """For each caller, the time at which its requests so far would have ended at the allowed rate. A request is
         rejected if it would move that time more than a second into the future."""
 
@@ -60,9 +39,9 @@ class RateLimiter:
         paid_off_s = before_s + 1 / per_s
         rejected = paid_off_s > now_s + 1 + _TOLERANCE_S
         if not rejected:
-            self._paid_off_s.put(caller, paid_off_s)
+            self._paid_off_s[caller] = paid_off_s
         elif not self._is_shared:  # there, this could undo another worker's update
-            self._paid_off_s.put(caller, before_s)  # marks the caller as recently seen
+            self._paid_off_s[caller] = before_s  # marks the caller as recently seen
         if rejected:
             detail = f"rate limit exceeded: {name} is limited to {plural(per_s, 'request')} per second"
             raise TooManyRequests(detail, outcome="not_applied", retry_after_s=paid_off_s - now_s - 1)

@@ -14,6 +14,8 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Final
 
+lazy from cachetools import FIFOCache
+
 from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.common.net.sockets import enable_keepalive
@@ -67,7 +69,7 @@ class TlsListener:
         self._handshake_s = handshake_s
         self._count_connections = count_connections
         self._handshakes: dict[asyncio.Task[None], None] = {}  # in progress, oldest first
-        self._last_logged_s: dict[tuple[str, str], float] = {}  # by (address, reason)
+        self._last_logged_s = FIFOCache[tuple[str, str], float](TLS_REFUSALS_LOGGED_MAX)  # by (address, reason)
 
     def __repr__(self) -> str:
         return f"<TlsListener {self._name}, {len(self._handshakes)} handshakes>"
@@ -189,8 +191,6 @@ class TlsListener:
         if now_s - self._last_logged_s.get((address, reason), float("-inf")) < _LOG_INTERVAL_S:
             level = logging.DEBUG
         else:
-            while len(self._last_logged_s) >= TLS_REFUSALS_LOGGED_MAX:
-                del self._last_logged_s[next(iter(self._last_logged_s))]
             self._last_logged_s[(address, reason)] = now_s
         if expiry:
             reason = f"{reason}; {expiry}: renew it"

@@ -27,7 +27,8 @@ class RouteLog:
         if self._failed_s.pop(url, None) is None:
             _log.info("avoiding %s while another server is available: %s", url, reason)
         self._failed_s[url] = self._clock()
-        if len(self._failed_s) > limits.NODES_KNOWN_MAX:  # removed members never recover
+        # Removed members never recover. cachetools would add 5 ms to the start of every script.
+        if len(self._failed_s) > limits.NODES_KNOWN_MAX:
             del self._failed_s[next(iter(self._failed_s))]
 
     def record_success(self, url: str) -> None:

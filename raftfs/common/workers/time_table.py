@@ -25,7 +25,7 @@ class SharedTimeTable:
         slot = self._slot_for(key_hash)
         return self._times_s[slot] if self._hashes[slot] == key_hash else default
 
-    def put(self, key: Hashable, time_s: float) -> None:
+    def __setitem__(self, key: Hashable, time_s: float) -> None:
         key_hash = hash(key)
         slot = self._slot_for(key_hash)
         self._times_s[slot] = time_s

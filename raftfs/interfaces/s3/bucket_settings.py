@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from cachetools import FIFOCache
+
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http import stamps
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, decode_setting, decode_versioning
@@ -80,7 +82,7 @@ class BucketSettingsCache:
 
     def __init__(self, store: GatewayClient, lifecycle_day_s: int) -> None:
         self._store, self._lifecycle_day_s = store, lifecycle_day_s
-        self._cache: dict[str, BucketSettings] = {}  # by path
+        self._cache = FIFOCache[str, BucketSettings](_CACHED_BUCKETS_MAX)  # by path
         self._default_origins: list[str] = []
 
     def get_if_current(self, path: str, stamp: str) -> BucketSettings | None:
@@ -115,8 +117,6 @@ class BucketSettingsCache:
         found = settings_from_metadata(entry.metadata)._replace(stamp=stamp, created_ms=entry.created_ms)
         if lifecycle_version:
             found = found._replace(lifecycle=await self._read_lifecycle(path, lifecycle_version, stamp))
-        if len(self._cache) >= _CACHED_BUCKETS_MAX:
-            self._cache.clear()
         self._cache[path] = found
         return found
 

@@ -19,6 +19,7 @@ from contextlib import suppress
 from typing import Final
 
 import google_crc32c
+from cachetools import FIFOCache
 
 from raftfs.common.disk import portability
 from raftfs.common.net.file_parts import Descriptor
@@ -36,19 +37,18 @@ class ChecksumCache:
     of its whole chunk. Thread-safe."""
 
     def __init__(self) -> None:
-        self._checksums: dict[bytes, bytes] = {}
+        self._checksums = FIFOCache[bytes, bytes](BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX)
         self._lock = threading.Lock()
 
     def get(self, digest: bytes) -> bytes | None:
-        return self._checksums.get(digest)
+        with self._lock:
+            return self._checksums.get(digest)
 
     def add(self, digest: bytes, data: bytes) -> None:
         """The caller must have verified ``data`` against ``digest``."""
         checksums = _compute_block_checksums(digest, 0, data)
         with self._lock:
             self._checksums[digest] = checksums
-            if len(self._checksums) > BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX:
-                del self._checksums[next(iter(self._checksums))]
 
 
 def read_verified_range(

@@ -87,9 +87,9 @@ async def test_address_rate_limiter_of_a_worker_uses_the_shared_table() -> None:
 
 def test_crowd_of_addresses_does_not_evict_one_that_is_limited() -> None:
     table = SharedTimeTable(8)
-    table.put("limited", 2.0)
+    table["limited"] = 2.0
     for number in range(1000):
-        table.put(number, 1.0)
+        table[number] = 1.0
     assert table.get("limited", 0.0) == 2.0
 
 

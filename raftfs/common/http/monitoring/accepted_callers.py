@@ -24,8 +24,8 @@ class AcceptedCallers:
         return self._accepted_s.get(credentials, _NEVER) != _NEVER
 
     def add(self, credentials: str) -> None:
-        self._accepted_s.put(credentials, time.monotonic())
+        self._accepted_s[credentials] = time.monotonic()
 
     def discard(self, credentials: str) -> None:
         if credentials in self:  # otherwise, rejected callers would evict accepted ones
-            self._accepted_s.put(credentials, _NEVER)
+            self._accepted_s[credentials] = _NEVER

@@ -1,10 +1,9 @@
 """The limits on each volume's use of its node, and the checks of whether the node can take another volume."""
 
-import mmap
-from pathlib import Path
 from typing import Final
 
 import msgspec
+import psutil
 
 from raftfs import limits
 
@@ -51,14 +50,13 @@ class NodeLimits(msgspec.Struct, frozen=True):
 
 
 def available_memory_bytes() -> int:
-    fields = dict(line.split()[:2] for line in Path("/proc/meminfo").read_text().splitlines())
-    return int(fields["MemAvailable:"]) * 1024
+    return psutil.virtual_memory().available
 
 
 def private_memory_bytes(pid: int) -> int:
     """Return a child's resident memory without mapped files, which all mounts share."""
     try:
-        resident, shared = Path(f"/proc/{pid}/statm").read_text().split()[1:3]
-    except FileNotFoundError, ProcessLookupError:  # it is exiting
+        memory = psutil.Process(pid).memory_info()
+    except psutil.NoSuchProcess:  # it is exiting
         return 0
-    return (int(resident) - int(shared)) * mmap.PAGESIZE
+    return memory.rss - memory.shared

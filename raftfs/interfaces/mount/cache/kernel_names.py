@@ -20,6 +20,8 @@ from functools import reduce
 from itertools import takewhile
 from typing import Final, NamedTuple
 
+from cachetools import FIFOCache
+
 from raftfs.common import paths
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
@@ -105,7 +107,8 @@ class StaleNameGuard:
     def __init__(self, tree: InodeTable, suspend_caching: Callable[[Inode, float], None]) -> None:
         self._tree = tree
         self._suspend_caching = suspend_caching
-        self._rejections: dict[int, Rejection] = {}  # by thread, oldest first
+        # By thread. They do not expire, because a retry may wait for the store for any time.
+        self._rejections = FIFOCache[int, Rejection](THREADS_MAX)
         self._bypassed_until_s: dict[str, float] = {}  # by file name, in any directory
 
     def is_bypassed(self, name: str) -> bool:
@@ -197,8 +200,6 @@ class StaleNameGuard:
         now_s = _now_s()
         last = self._rejections.pop(thread, None)
         earlier = {} if last is None else last.rechecked  # thread 0 is many threads
-        if len(self._rejections) >= THREADS_MAX:  # not by age, because a retry may wait for the store for any time
-            del self._rejections[next(iter(self._rejections))]
         rechecked = {node_id: until_s for node_id, until_s in earlier.items() if until_s > now_s}
         rejection = self._rejections[thread] = Rejection(now_s, now_s + for_s, cause.node_id, rechecked, set())
         for node in reached:

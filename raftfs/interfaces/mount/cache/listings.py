@@ -1,8 +1,9 @@
 """The names of recently listed directories, so that a repeated listing needs only a validation."""
 
 import asyncio
-from collections import OrderedDict
 from typing import Final, NamedTuple
+
+from cachetools import FIFOCache
 
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
@@ -34,8 +35,7 @@ class CachedListing(NamedTuple):
 
 class ListingCache:
     def __init__(self) -> None:
-        self._listings = OrderedDict[int, CachedListing]()  # by the directory's node ID, oldest first
-        self._name_count = 0  # counts each directory too
+        self._listings = FIFOCache[int, CachedListing](MOUNT_LISTED_NAMES_MAX, _count_names)  # by node ID
 
     def get(self, directory: Inode) -> CachedListing | None:
         """Return a recent listing, unless the directory is known to have changed since."""
@@ -47,13 +47,12 @@ class ListingCache:
         return listing
 
     def put(self, directory: Inode, dirents: list[Dirent], revision: StoreRevision) -> None:
-        self._remove(directory.node_id)
+        self._listings.pop(directory.node_id, None)
+        if len(dirents) >= MOUNT_LISTED_NAMES_MAX:
+            return
         names = [Dirent(one.name, one.kind, one.st_ino) for one in dirents]
         self._listings[directory.node_id] = CachedListing(names, revision, asyncio.get_running_loop().time())
-        self._name_count += len(names) + 1
-        while self._name_count > MOUNT_LISTED_NAMES_MAX:
-            self._remove(next(iter(self._listings)))
 
-    def _remove(self, node_id: int) -> None:
-        if (listing := self._listings.pop(node_id, None)) is not None:
-            self._name_count -= len(listing.dirents) + 1
+
+def _count_names(listing: CachedListing) -> int:
+    return len(listing.dirents) + 1  # and the directory's own

@@ -3,6 +3,8 @@
 import asyncio
 from typing import Final
 
+from cachetools import LRUCache
+
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
@@ -24,15 +26,12 @@ class _PrefetchProgress:
 class LookupPrefetcher:
     def __init__(self, store: MountClient, tree: InodeTable, validator: CacheValidator) -> None:
         self._store, self._tree, self._validator = store, tree, validator
-        self._directories: dict[int, _PrefetchProgress] = {}  # by node ID
+        self._directories = LRUCache[int, _PrefetchProgress](_DIRECTORIES_MAX)  # by node ID
 
     def note_cache_miss(self, directory: Inode) -> None:
         """Record a lookup in this directory that missed the cache but found the name in the store."""
-        progress = self._directories.pop(directory.node_id, _PrefetchProgress())
-        self._directories[directory.node_id] = progress
+        progress = self._directories.setdefault(directory.node_id, _PrefetchProgress())
         progress.misses += 1
-        if len(self._directories) > _DIRECTORIES_MAX:
-            del self._directories[next(iter(self._directories))]
 
     async def prefetch_if_due(self, directory: Inode) -> None:
         progress, path = self._directories.get(directory.node_id), self._tree.path(directory)

@@ -32,7 +32,10 @@ class CachedBlock:
 
 
 class BlockCache:
-    """The cached blocks of one file version. Block N starts at offset N * BLOCK_BYTES."""
+    """The cached blocks of one file version. Block N starts at offset N * BLOCK_BYTES.
+
+    The caches of cachetools always evict. This one declines a new block instead if the oldest is still in use.
+    """
 
     blocks_max: ClassVar[int] = limits.MOUNT_BUFFER_BYTES_DEFAULT // BLOCK_BYTES
     """For all files of the process together."""

@@ -6,13 +6,15 @@ import logging
 import os
 import time
 import weakref
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
+
+from cachetools import FIFOCache
 
 from raftfs import limits
 from raftfs.client.api.chunk_lists import ChunkWithOffset
@@ -71,15 +73,14 @@ class DiskCache:
         # The loop's default executor resolves host names, so a hung disk must not occupy it.
         self._readers = ThreadPoolExecutor(MOUNT_CACHE_READ_THREADS, "mount-cache-read")
         self._writer = ThreadPoolExecutor(1, "mount-cache-write")
-        self._open_chunks: OrderedDict[str, _OpenChunk] = OrderedDict()  # by digest, oldest first
+        self._open_chunks = FIFOCache[str, _OpenChunk](MOUNT_CACHE_OPEN_FILES_MAX)  # by digest
         self._unused_descriptors: deque[int] = deque()
         self._fills: dict[str, asyncio.Task[None]] = {}  # by digest
         # Parts of chunks that wait for their other part, by digest: the offset in the chunk, and the data.
-        self._halves: OrderedDict[str, tuple[int, memoryview]] = OrderedDict()
+        self._halves = FIFOCache[str, tuple[int, memoryview]](MOUNT_CACHE_PARTIAL_CHUNKS_MAX)
         # Only as many chunks are counted as fit into the cache. Random reads of much more data than that lose their
         # counts early, so they do not keep replacing the cache's contents.
-        self._misses: OrderedDict[str, int] = OrderedDict()
-        self._counted_chunks_max = min(bytes_max // limits.CHUNK_BYTES, limits.MOUNT_CACHE_LISTED_CHUNKS_MAX)
+        self._misses = FIFOCache[str, int](min(bytes_max // limits.CHUNK_BYTES, limits.MOUNT_CACHE_LISTED_CHUNKS_MAX))
         self._closing_task: asyncio.Task[None] | None = None
         self._is_closed = False
         self._reads_resume_s = 0.0
@@ -165,10 +166,7 @@ class DiskCache:
         if found is None:
             return None
         data, last_file = found
-        self._open_chunks.pop(ranges[-1].chunk.digest, None)
         self._open_chunks[ranges[-1].chunk.digest] = last_file
-        if len(self._open_chunks) > MOUNT_CACHE_OPEN_FILES_MAX:
-            self._open_chunks.popitem(last=False)
         return data
 
     def _read_from_disk(self, ranges: Sequence[ChunkRange]) -> tuple[bytes, _OpenChunk] | None:
@@ -201,8 +199,6 @@ class DiskCache:
             self._start_fill(digest, partial(self._store, digest, [other[1], data]))
         else:
             self._halves[digest] = part.start, data
-            if len(self._halves) > MOUNT_CACHE_PARTIAL_CHUNKS_MAX:
-                self._halves.popitem(last=False)
 
     def count_miss(self, chunk: ChunkWithOffset, fetch: FetchChunk) -> None:
         """Record a random read that missed. After several, fetch and store the chunk in the background."""
@@ -211,8 +207,6 @@ class DiskCache:
             self._start_fill(chunk.digest, partial(self._fetch_and_store, chunk, fetch))
             return
         self._misses[chunk.digest] = misses
-        if len(self._misses) > self._counted_chunks_max:
-            self._misses.popitem(last=False)
 
     def _start_fill(self, digest: str, fill: Callable[[], Coroutine[Any, Any, None]]) -> None:
         is_paused = self._is_closed or time.monotonic() < max(self._writes_resume_s, self._reads_resume_s)

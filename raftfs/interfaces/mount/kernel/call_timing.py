@@ -11,6 +11,8 @@ from contextvars import ContextVar
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from cachetools import FIFOCache
+
 LOOKUP_TO_USE_S: Final = 1.0
 """The longest time from a path lookup to the request that uses it, and from ESTALE to the retry, apart from waits for
 the mount."""
@@ -36,7 +38,7 @@ class CallTimer:
     """Records the waits of callers. All times are event loop times."""
 
     def __init__(self) -> None:
-        self._waits: dict[int, deque[_Wait]] = {}  # by thread, least recently delayed first
+        self._waits = FIFOCache[int, deque[_Wait]](THREADS_MAX)  # by thread
         self._stalls: deque[_Wait] = deque(maxlen=_WAITS_MAX)  # of the event loop; every caller may have waited
         self._wakeup_due_s = float("inf")
         self._last_wait_end_s = float("-inf")  # of any wait or stall
@@ -60,8 +62,6 @@ class CallTimer:
         waits.append(_Wait(arrived_s, replied_s))
         self._waits[thread] = waits
         self._last_wait_end_s = replied_s
-        if len(self._waits) > THREADS_MAX:
-            del self._waits[next(iter(self._waits))]
 
     async def sleep_and_detect_stall(self, duration_s: float) -> None:
         """Call this in a loop, with a fraction of ``LOOKUP_TO_USE_S``. A late wakeup shows that no request was read."""

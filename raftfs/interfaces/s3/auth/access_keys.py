@@ -6,6 +6,8 @@ import time
 from functools import partial
 from typing import Final
 
+from cachetools import FIFOCache
+
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.options import Options
@@ -47,8 +49,8 @@ class AccessKeyCache:
         self.gateway_store = GatewayClient._from_options(options)
         self.anonymous_store = self.gateway_store.acting_as(Credentials(is_public=True))  # for unsigned reads
         self.probe = self.gateway_store.acting_as(Credentials(options.token, is_public=True, is_probe=True))
-        self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
-        self._seen_ids: set[str] = set()  # of keys that exist or have existed
+        self._secrets = FIFOCache[str, tuple[float, str]](_CACHED_KEYS_MAX)  # access key → (time of the read, secret)
+        self._seen_ids = FIFOCache[str, None](_CACHED_KEYS_MAX)  # of keys that exist or have existed
         self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
         self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
         self._has_credentials = options.token is not None or options.cert is not None
@@ -100,13 +102,9 @@ class AccessKeyCache:
             self._auth_checked_s = now_s
         else:
             await self._check_access_control(now_s)
-        if len(self._secrets) >= _CACHED_KEYS_MAX:
-            self._secrets.clear()
         secret = Secret(key.secret)
         self._secrets[access_key] = now_s, secret
-        if len(self._seen_ids) >= _CACHED_KEYS_MAX:
-            self._seen_ids.clear()
-        self._seen_ids.add(access_key)
+        self._seen_ids[access_key] = None
         token = redact(s3_token(secret, access_key if key.chosen else None))
         store = self.gateway_store.acting_as(self._credentials_for(token))
         self._keys[access_key, secret] = _Key(store, key.restriction, time.monotonic())

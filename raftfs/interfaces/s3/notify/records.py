@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Final, NamedTuple
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs import errors
 from raftfs.client import AsyncClient
@@ -46,7 +47,7 @@ class WebhookMessageBuilder:
     def __init__(self, store: AsyncClient, name: str, region: str, record_format: RecordFormat) -> None:
         self._store, self._name, self._region = store, name, region
         self._record_format = record_format
-        self._bucket_cache: dict[str, _BucketConfig] = {}  # as of the last event
+        self._bucket_cache = FIFOCache[str, _BucketConfig](S3_NOTIFY_BUCKETS_MAX)  # as of the last event
 
     async def messages_for_event(
         self, position: DeliveryPosition, event: WatchEvent
@@ -86,8 +87,6 @@ class WebhookMessageBuilder:
 
     async def _cached_bucket_config(self, name: str, revision: StoreRevision) -> _BucketConfig:
         if name not in self._bucket_cache:
-            if len(self._bucket_cache) >= S3_NOTIFY_BUCKETS_MAX:
-                self._bucket_cache.clear()
             self._bucket_cache[name] = await self._read_bucket_config(name, revision)
         return self._bucket_cache[name]
 

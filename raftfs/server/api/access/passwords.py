@@ -9,6 +9,8 @@ import unicodedata
 from dataclasses import dataclass, field
 from typing import Final
 
+from cachetools import LRUCache
+
 from raftfs import limits
 from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
@@ -50,17 +52,14 @@ class PasswordChecker:
     """
 
     def __init__(self) -> None:
-        self._attempts: dict[bytes, _PasswordAttempts] = {}  # by password hash, least recently used first
+        self._attempts = LRUCache[bytes, _PasswordAttempts](limits.SHARES_MAX)  # by password hash
         self._mac_key = secrets.token_bytes(32)
         self._hash_permit = asyncio.Semaphore()  # one hash at a time: other requests need threads and memory too
 
     async def is_correct(self, password: str, password_hash: bytes, digest: bytes) -> bool:
         """Return True if the password is correct. After too many failures, raise TooManyRequests even for the correct
         password, or the response would reveal a correct guess."""
-        link = self._attempts.pop(password_hash, None) or _PasswordAttempts()
-        self._attempts[password_hash] = link
-        if len(self._attempts) > limits.SHARES_MAX:
-            del self._attempts[next(iter(self._attempts))]
+        link = self._attempts.setdefault(password_hash, _PasswordAttempts())
         async with link.lock:
             now_s = asyncio.get_running_loop().time()
             until_s = max(link.penalty_until_s, now_s) + SHARE_TRY_S

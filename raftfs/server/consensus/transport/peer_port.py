@@ -16,6 +16,7 @@ from functools import partial
 from typing import Final, Literal
 
 import msgspec
+from cachetools import FIFOCache
 
 from raftfs.common.backoff import Backoff
 from raftfs.common.contexts import fresh_context
@@ -200,8 +201,8 @@ class PeerTransport:
         self._server: PlainListener | TlsListener | None = None
         self._is_stopped = False
         self._incoming: set[Connection] = set()  # all open connections that this node accepted
-        self._logged_rejections: dict[str, str] = {}
-        """name → why its last handshake was rejected here; bounded, newest last"""
+        self._logged_rejections = FIFOCache[str, str](PEER_REFUSALS_NOTED_MAX)
+        """name → why its last handshake was rejected here"""
         self._awaiting_hello: list[Connection] = []  # incoming connections without a handshake yet, oldest first
         self._cancelled_tasks: set[asyncio.Task[None]] = set()  # ``stop`` waits for these
         self._bulk_server = PeerRpcServer()
@@ -514,8 +515,6 @@ class PeerTransport:
         """Log a rejection as a warning, and repeats at debug level, because removed members retry forever."""
         known = self._logged_rejections.pop(sender, None) == reason
         self._logged_rejections[sender] = reason
-        if len(self._logged_rejections) > PEER_REFUSALS_NOTED_MAX:
-            del self._logged_rejections[next(iter(self._logged_rejections))]
         level = logging.DEBUG if known else logging.WARNING
         log.log(level, "rejected %s on the peer port: %s", connection.get_extra_info("peername"), reason)
 
