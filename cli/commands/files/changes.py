@@ -38,7 +38,7 @@ def tx(
     except ValidationError as error:
         raise InvalidRequest(f"invalid transaction: {wrong_fields(error, TransactionRequest)}") from None
     except text_files.NotTextError as error:
-        raise InvalidRequest(f"invalid transaction: {error}") from None
+        raise InvalidRequest(f"invalid transaction in {'standard input' if file == '-' else file}: {error}") from None
 
     async def commit(client: AsyncClient) -> TransactionResult:
         return await client._commit(Transaction(request))

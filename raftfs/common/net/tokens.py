@@ -103,10 +103,10 @@ def make_key() -> str:
 
 def read_or_create_token(path: Path) -> str:
     """Return the token in a file, first creating the file with a new token and mode 0600 if it does not exist. Raises
-    OSError, or ConfigError if the file is not text."""
+    OSError if it cannot be created, and ConfigError if it cannot be read."""
     with suppress(FileExistsError):
         create_durably(path, redact(f"{make_token()}\n".encode()))
-    return _read_token_file(path)
+    return read_secret_file(path, "token")
 
 
 def digest_of(token: str) -> bytes | None:
@@ -127,10 +127,7 @@ def read_token(given: str) -> str:
     where = "token"
     if given.startswith("@"):
         where = given[1:]
-        try:
-            token = redact(_read_token_file(Path(where)))
-        except OSError as error:
-            raise ConfigError(f"the token cannot be read from {where}: {error.strerror}") from None
+        token = read_secret_file(Path(where), "token")
     if digest_of(token) is None:
         raise ConfigError(
             f"{where} does not contain a raftfs access token: a token begins with raftfs_ and has 50 characters"
@@ -151,17 +148,10 @@ def read_jwt(given: str) -> str:
     return jwt
 
 
-def read_secret_file(path: Path) -> str:
+def read_secret_file(path: Path, noun: str = "secret") -> str:
     """Return the text of a file that holds a password, without the whitespace around it. Raises ConfigError."""
     try:
         return redact(text_files.read(path).strip())
     except (OSError, text_files.NotTextError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"the secret cannot be read from {path}: {reason}") from None
-
-
-def _read_token_file(path: Path) -> str:
-    try:
-        return text_files.read(path).strip()
-    except text_files.NotTextError as error:
-        raise ConfigError(f"the token cannot be read from {path}: {error}") from None
+        raise ConfigError(f"the {noun} cannot be read from {path}: {reason}") from None

@@ -14,8 +14,8 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
-from raftfs.common.disk import text_files
 from raftfs.common.net.tls import verifying_context
+from raftfs.common.net.tokens import read_secret_file
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import KeepaliveConnector
 from raftfs.common.redaction import redact
@@ -99,10 +99,7 @@ class Webhook:
 
 def _read_authorization(path: Path) -> str:
     """Return the Authorization header for a token file. As on MinIO, a token without a scheme is a bearer token."""
-    try:
-        token = redact(text_files.read(path).strip())
-    except (OSError, text_files.NotTextError) as error:
-        raise ConfigError(f"cannot read the token from {path}: {error}") from None
+    token = read_secret_file(path, "token")
     if not token or not token.isascii() or not token.isprintable():
         raise ConfigError(f"the token in {path} must be one line of ASCII characters")
     return redact(token if " " in token else f"Bearer {token}")
@@ -114,10 +111,7 @@ def _read_signing_key(path: Path) -> bytes:
     The Standard Webhooks libraries also decode a secret without the prefix. Adding a second signature for them would
     break existing receivers that compare the whole header, so a warning is logged instead.
     """
-    try:
-        text = redact(text_files.read(path).strip())
-    except (OSError, text_files.NotTextError) as error:
-        raise ConfigError(f"cannot read the secret from {path}: {error}") from None
+    text = read_secret_file(path)
     key = redact(
         _decode_base64(text.removeprefix(_SECRET_PREFIX)) if text.startswith(_SECRET_PREFIX) else text.encode()
     )

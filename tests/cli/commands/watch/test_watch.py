@@ -243,7 +243,7 @@ def test_events_are_posted_signed_and_in_order_until_accepted(
         (["--exec", "true", "--settle", "5 parsecs"], "a duration such as 10s"),
         (["--post", "127.0.0.1", "--secret", "short"], "must begin with http://"),
         (["--post", "http://127.0.0.1:1", "--secret", "short"], "shorter than 24 bytes"),
-        (["--post", "http://127.0.0.1:1", "--secret", "missing"], "cannot read the secret from missing"),
+        (["--post", "http://127.0.0.1:1", "--secret", "missing"], "the secret cannot be read from missing"),
     ],
 )
 def test_invalid_post_and_settle_options_are_rejected_immediately(
