@@ -8,7 +8,7 @@ patched chunk has no stored digest, so the node hashes it and caches the digest 
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import batched, islice
 from typing import Final
 
 import msgspec
@@ -22,6 +22,7 @@ from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.queries.listing import ListingQuery, PathOrderWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.queries.version_lookup import with_version_id
 from raftfs.server.state.storage.packs import CorruptContent, StateConnection
+from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_times import with_names_changed_until
 from raftfs.server.state.tables.namespace import VersionRow
@@ -89,6 +90,10 @@ class PageBudget:
     def add_entry(self, path: str, other_bytes: int) -> None:
         self.size += _ENTRY_BYTES + len(path) + other_bytes
 
+    def add_exported(self, entry: ExportedEntry, version: VersionRow) -> None:
+        content_bytes = len(entry.chunks) * _CHUNK_REF_BYTES + len(entry.data or b"") * 4 // 3
+        self.add_entry(entry.stat.path, len(version.metadata or b"") + content_bytes)
+
 
 class SubtreeExport(msgspec.Struct, frozen=True):
     """The parameters of an export of the subtree at ``path``.
@@ -116,17 +121,45 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     def read_entries(self, db: StateConnection, selected: Sequence[str]) -> ExportPage:
         """Export those of the ``selected`` paths that exist, but not their descendants. If the page is full, its
         ``next`` is the first path that it does not cover."""
+        assert self.path == paths.ROOT
         entries = []
         following = None
         budget = PageBudget()
-        for path in selected:
+        for path, version, data in self._find_each(db, selected):
             if budget.is_spent:
                 following = path
                 break
-            version = namespace.find(db, path, self.at)
-            if version is not None:
-                entries.append(msgspec.structs.replace(self, path=path).read_file(db, version, 0, budget))
+            if data is not None and len(data) >= version.size:
+                entry = self._export_small_file(list(paths.components(path)), version, data[: version.size])
+                budget.hashed += version.size
+                budget.add_exported(entry, version)
+            else:
+                entry = msgspec.structs.replace(self, path=path).read_file(db, version, 0, budget)
+            entries.append(entry)
         return ExportPage(list(self._complete(db, entries)), following, self.shown)
+
+    def _find_each(
+        self, db: StateConnection, selected: Sequence[str]
+    ) -> Iterator[tuple[str, VersionRow, bytes | None]]:
+        """Yield the paths that exist, with their versions and small contents. Each directory is looked up only once."""
+        tree = TreeView(db, self.at)
+        inodes: dict[str, int | None] = {paths.ROOT: ROOT_INODE}
+
+        def find_inode(path: str) -> int | None:
+            inode = inodes[paths.ROOT]
+            above = ""
+            for name in paths.components(path):
+                above += "/" + name
+                if above not in inodes:
+                    inodes[above] = None if inode is None else tree.lookup(inode, name)
+                inode = inodes[above]
+            return inode
+
+        for group in batched(selected, _FILES_PER_QUERY, strict=False):
+            found = [(path, tree.version(inode)) for path in group if (inode := find_inode(path)) is not None]
+            small = _read_small_contents(db, [version for _, version in found])
+            for path, version in found:
+                yield path, version, small.get(version.content)
 
     def read_file(self, db: StateConnection, version: VersionRow, offset: int, budget: PageBudget) -> ExportedEntry:
         """Export a version of the file at ``path`` from byte ``offset`` on, as far as the ``budget`` allows."""
@@ -134,8 +167,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         hashed_max = EXPORT_HASHED_BYTES_MAX - budget.hashed
         entry, hashed = self._export_entry(db, [], version, offset, chunks_max, hashed_max)
         budget.hashed += hashed
-        content_bytes = len(entry.chunks) * _CHUNK_REF_BYTES + len(entry.data or b"") * 4 // 3
-        budget.add_entry(self.path, len(version.metadata or b"") + content_bytes)
+        budget.add_exported(entry, version)
         return entry
 
     def _complete(self, db: StateConnection, entries: list[ExportedEntry]) -> Iterator[ExportedEntry]:
@@ -167,7 +199,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         size, hashed, last = 0, 0, list[str]()
         found = self._walk_from(db, top, None if cursor is None else self._decode_cursor(cursor))
         while group := list(islice(found, min(_FILES_PER_QUERY, limit + 1 - len(entries)))):
-            small = _read_small_contents(db, group)
+            small = _read_small_contents(db, [version for _, version, _ in group])
             for names, version, offset in group:
                 if len(entries) >= limit or size >= self.page_bytes or hashed >= EXPORT_HASHED_BYTES_MAX:
                     return ExportPage(entries, self._encode_cursor(last, 0), self.shown)
@@ -277,12 +309,10 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         return cursor
 
 
-def _read_small_contents(
-    db: StateConnection, group: list[tuple[list[str], VersionRow, int]]
-) -> dict[int | None, bytes]:
+def _read_small_contents(db: StateConnection, group: list[VersionRow]) -> dict[int | None, bytes]:
     """Return the initial inline bytes of these files by content id, omitting large files and corrupt contents. One
     query for the whole group is four times as fast as one per file."""
-    ids = msgspec.json.encode([version.content for _, version, _ in group if version.content is not None])
+    ids = msgspec.json.encode([version.content for version in group if version.content is not None])
     rows = db.execute(
         "SELECT id, data FROM content WHERE id IN (SELECT value FROM json_each(?))",
         (ids.decode(),),
