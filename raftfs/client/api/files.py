@@ -26,6 +26,7 @@ from raftfs.client.http.download import (
     open_download,
     open_download_with_entry,
     pin_file_version,
+    pin_with_first_bytes,
 )
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
@@ -671,13 +672,14 @@ class FileOperationsMixin(ListingMixin):
             consistency, options.get("max_staleness"), options.get("revision"), options.get("at"), timeout
         )
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            pinned, entry = await pin_file_version(self._transport, path, query, timeout)
+            pinned, entry, first_bytes = await pin_with_first_bytes(self._transport, path, query, timeout, start, stop)
         if start > pinned.size:
             raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {pinned.size} bytes")
         reader = AsyncReader(self._transport, pinned, entry)
         if stop is not None:
             reader.size = min(reader.size, stop)
         await reader.seek(start)
+        reader._add_received(first_bytes)
         return reader
 
     async def _start_writing(

@@ -7,7 +7,7 @@ an open file) specify that revision, and a response with a different ETag is rej
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -32,7 +32,16 @@ from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
+from raftfs.errors import (
+    BadAnswer,
+    ChunkUnavailable,
+    Conflict,
+    CorruptData,
+    DeadlineExceeded,
+    IsADirectory,
+    RangeNotSatisfiable,
+    Unavailable,
+)
 from raftfs.models import Entry
 lazy from raftfs.client.http.pending_request import PendingRequest
 lazy from raftfs.client.http.read_holds import ReadHolds
@@ -260,6 +269,33 @@ async def pin_file_version(
 
     with responses.explaining_ambiguity(paths.normalize(path), query):
         return await transport.send(Request("HEAD", target, query=query, timeout_s=timeout_s), consume)
+
+
+async def pin_with_first_bytes(
+    transport: Transport,
+    path: StorePath,
+    query: Mapping[str, str],
+    timeout_s: float | None,
+    start: int,
+    stop: int | None,
+) -> tuple[PinnedVersion, Entry, bytes]:
+    """Like ``pin_file_version``, and also return the first bytes of a range, so that a small file takes one request."""
+    end = start + limits.FRAMED_BODY_BYTES_MIN
+    if stop is not None:
+        end = min(end, stop)
+    # HTTP cannot express an empty range. Unreadable data is reported by the read that needs it.
+    with suppress(RangeNotSatisfiable, ChunkUnavailable, CorruptData):
+        if start < end:
+            async with enforce_call_timeout(timeout_s):
+                entry, download = await open_download_with_entry(
+                    transport, paths.normalize(path), query, f"bytes={start}-{end - 1}", timeout_s=timeout_s
+                )
+                async with aclosing(download):
+                    if (download.start, download.stop) != (start, min(end, download.pinned.size)):
+                        raise BadAnswer(f"the response for {path} has a different byte range than requested")
+                    return download.pinned, entry, await download.read_all()
+    pinned, entry = await pin_file_version(transport, path, query, timeout_s)
+    return pinned, entry, b""
 
 
 async def open_download(

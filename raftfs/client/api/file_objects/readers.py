@@ -80,6 +80,11 @@ class AsyncReader(OpenFile):
             raise StopAsyncIteration
         return line
 
+    def _add_received(self, data: bytes) -> None:
+        """Take the bytes at the current position that arrived when the file was opened."""
+        self._buffer.append(data)
+        self._buffer_end += len(data)
+
     def _hold_version(self) -> None:
         self._holds.add_url_path(self._pinned.target, self._pinned.revision)
 
