@@ -10,9 +10,9 @@ the condition that the source is a file.
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from itertools import batched
-from typing import Any, Final, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
+from raftfs.client.api.batched_changes import AddChange, Change, apply_in_order
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http.responses import adding_hints_to_errors
@@ -29,8 +29,6 @@ from raftfs.models.transactions import (
 )
 
 Call: TypeAlias = Literal["rename", "copy"]
-
-_FILES_PER_TRANSACTION: Final = 64  # they fit into a request even with the longest paths
 
 
 class Step(NamedTuple):
@@ -108,15 +106,30 @@ def _require_same_type(source: Entry, target: Entry) -> None:
         raise NotADirectory(f"{target.path} is a file, but {source.path} is a directory", outcome="not_applied")
 
 
+def file_change(call: Call, source: str, target: str, *, replace: bool) -> AddChange:
+    """Return a function that adds the rename or copy of a file to a transaction, which a directory makes fail."""
+
+    def add_to(changes: Transaction) -> None:
+        changes.require(source, type="file")
+        getattr(changes, call)(source, target, replace=replace, parents=True)
+
+    return add_to
+
+
 async def merge(client: AsyncClient, steps: Sequence[Step], *, replace_files: bool) -> None:
     """Apply the steps of ``plan_copy``. If another client changes a path meanwhile, its step replaces no directory."""
-    files = [step for step in steps if step.type == "file"]
-    for batch in batched(files, _FILES_PER_TRANSACTION, strict=False):
-        changes = Transaction()
-        for step in batch:
-            changes.require(step.source, type="file")
-            changes.copy(step.source, step.target, replace=replace_files, parents=True)
-        await client._commit(changes)
+
+    def to_change(step: Step) -> Change[None]:
+        add_to = file_change("copy", step.source, step.target, replace=replace_files)
+
+        async def copy_alone() -> None:
+            async with client.transaction() as changes:
+                add_to(changes)
+
+        return Change(step.source, copy_alone, add_to, None)
+
+    async for _ in apply_in_order(client, [to_change(step) for step in steps if step.type == "file"]):
+        pass
     for step in steps:
         if step.type == "directory":  # on its own, because the limit on copied entries applies to a whole transaction
             await client.copy(step.source, step.target, parents=True)

@@ -59,6 +59,13 @@ class Tally:
 
         return on_bytes
 
+    def drop_unfinished(self) -> None:
+        """Take the unfinished files out of the totals, because another transfer counts them."""
+        now = self._progress
+        self._progress = replace(now, total_bytes=now.done_bytes, total_files=now.done_files)
+        if self._report is not None:
+            self._report(self._progress)
+
     def add_resumed_bytes(self, found_bytes: int) -> None:
         self._progress = replace(self._progress, resumed_bytes=self._progress.resumed_bytes + found_bytes)
 

@@ -18,18 +18,26 @@ from fsspec.asyn import AsyncFileSystem, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
+from fsspec.implementations.local import trailing_sep
 from fsspec.spec import make_instance
 from fsspec.utils import stringify_path, tokenize
 
 from raftfs import limits
 from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Transaction, copy_and_move
 from raftfs.client import environment as variables
+from raftfs.client.api.batched_changes import (
+    Change,
+    DeferredErrors,
+    apply_in_order,
+    file_removal,
+    try_in_batches,
+)
 from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.file_objects.open_options import check_write_options
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.moments import as_point_in_time, find_revision_at, reject_revision_with_at
-from raftfs.client.api.transfer import for_each
+from raftfs.client.api.transfer import for_each, is_batch_rejection
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.connections import Connection
@@ -53,9 +61,11 @@ from raftfs.errors import (
     IsADirectory,
     NotADirectory,
     NotFound,
+    RaftfsError,
     RangeNotSatisfiable,
 )
-from raftfs.fsspec import call_options, urls
+from raftfs.fsspec import batches, call_options, urls
+from raftfs.fsspec.default_reader import DefaultReader
 from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, parking_at_exit, sync
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
@@ -118,8 +128,11 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     mirror_sync_methods = False  # see add_blocking_methods
     _extra_tokenize_attributes = ("_environment",)
     _environment = _EnvironmentValuesDescriptor()
-    _view_read_options: Mapping[str, Any] = {}  # these two are only set in a ``_view``
+    _view_read_options: Mapping[str, Any] = {}  # these are only set in a ``_view``
     _view_lease: HeldLease | None = None
+    _view_listed: dict[str, Any] | None = None  # what the call has listed, which fsspec would look up again one by one
+    _view_contents: Mapping[str, bytes] = {}  # of the files that ``cat`` has read in batches
+    _view_copies: list[tuple[str, str]] | None = None  # collects the sources and targets of ``copy``
 
     def __init__(
         self,
@@ -289,7 +302,20 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         look up paths or create directories, so the copy carries them. Only its coroutines may be used."""
         view: Any = object.__new__(type(self))
         view.__dict__ = dict(vars(self))
+        view._view_listed = {}
         return cast("Self", view)
+
+    def _listed_type(self, path: Any) -> str | None:
+        found: str | None = (self._view_listed or {}).get(path, {}).get("type")
+        return found
+
+    def _sizes_for_batches(self, selected: Iterable[Any], options: Mapping[str, Any]) -> dict[str, int]:
+        """Return the sizes of the small files that a view has listed, unless an option needs single requests."""
+        if options.keys() - {"batch_size"} or "timeout" in self._view_read_options:
+            return {}
+        listed = self._view_listed or {}
+        sizes = {path: listed[path]["size"] for path in selected if self._listed_type(path) == "file"}
+        return {path: size for path, size in sizes.items() if size <= limits.INLINE_BYTES_MAX}
 
     async def _view_for_reading(self, options: dict[str, Any], sources: Any, *, recursive: bool) -> Self:
         """Move the read options from ``options`` to a view."""
@@ -371,6 +397,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _info(
         self, path: str, revision: StoreRevision | None = None, at: Moment | None = None, **options: Any
     ) -> dict[str, Any]:
+        if self._view_listed and path in self._view_listed:
+            return dict(self._view_listed[path])
         read = await self._read_options(options | {"revision": revision, "at": at})
         with _invalid_path_as_not_found():
             return _entry_to_info(await self._client.stat(self._strip_protocol(path), **read))
@@ -502,6 +530,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 on_error(error)
             elif on_error == "raise":
                 raise
+        if self._view_listed is not None:
+            self._view_listed.update(found)
         return {name: found[name] for name in sorted(found)} if detail else sorted(found)
 
     async def _du(self, path: str, total: bool = True, maxdepth: int | None = None, **options: Any) -> Any:
@@ -528,6 +558,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     ) -> Any:
         view = await self._view_for_reading(options, path, recursive=recursive)
         with view._hold_sources(path):
+            if isinstance(path, str) and (recursive or has_magic(path)):
+                with contextlib.suppress(FileNotFoundError):  # fsspec decides whether that is an error
+                    found = await view._expand_path(path, recursive, withdirs=not recursive)
+                    sizes = view._sizes_for_batches(found, options)
+                    view._view_contents = await batches.read(self._client, sizes, view._view_read_options)
+                    if found != [self._strip_protocol(path)]:
+                        path = found
+                    recursive = False
             return await super(RaftfsFileSystem, view)._cat(path, recursive, on_error, batch_size, **options)
 
     async def _get(
@@ -543,6 +581,21 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         with view._hold_sources(rpath):
             return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
+    async def _get_small_files(
+        self, sources: list[Any], targets: list[Any], callback: Callback, options: dict[str, Any]
+    ) -> tuple[list[Any], list[Any], Callback]:
+        sizes = self._sizes_for_batches(sources, options)
+        if len(sizes) < 2:
+            return sources, targets, callback
+        places = dict(zip(sources, targets, strict=True))
+        for path in sizes:
+            _check_names_from_store(path, places[path])
+        callback.set_size(len(sources))
+        prepare = partial(_make_local_directory, metadata={})
+        done = await batches.download(self._client, sizes, places, prepare, self._view_read_options, callback)
+        left = [path for path in places if path not in done]
+        return left, [places[path] for path in left], batches.CallbackForRest(callback)
+
     async def _cat_file(
         self,
         path: str,
@@ -553,6 +606,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         **options: Any,
     ) -> bytes:
         """Return the bytes of a file. ``start`` and ``end`` are as in a slice: negative ones count from the end."""
+        if path in self._view_contents:
+            return self._view_contents[path]
         path = self._strip_protocol(path)
         read = await self._read_options(options | {"revision": revision, "at": at})
         if (start or 0) < 0 or (end or 0) < 0:
@@ -581,6 +636,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             remote_spellings.require_local_destination(lpath)
             _check_names_from_store(path, os.fspath(lpath))
             await run_in_thread(_make_local_directory, Path(os.path.abspath(lpath)).parent, {})
+            if self._listed_type(path) == "directory":
+                os.makedirs(lpath, exist_ok=True)
+                return
         try:
             await self._client.get(path, lpath, progress=_adapt_progress_callback(callback), **read)
         except IsADirectory:
@@ -641,6 +699,26 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             selected = running.take_options(selected)
         put = super(RaftfsFileSystem, fs)._put
         return await put(lpath, rpath, recursive, callback, batch_size, maxdepth, follow_links=follow_links, **selected)
+
+    async def _put_small_files(
+        self, sources: list[Any], targets: list[Any], callback: Callback, options: dict[str, Any]
+    ) -> tuple[list[Any], list[Any], Callback]:
+        if len(sources) < 2 or options != {"parents": True} or self._intrans:
+            return sources, targets, callback
+        self._require_writable()
+        names = [self._strip_target(target) for target in targets]
+        directories = {source for source in sources if os.path.isdir(source)}
+        callback.set_size(sum(source not in directories for source in sources))
+        by_name = {name: source for name, source in zip(names, sources, strict=True) if _is_normal_file_path(name)}
+        sent = await batches.upload(self._client, by_name, callback)
+        parents = {paths.split(path)[0] for path in sent}
+        created = parents.union(*map(paths.ancestors, parents))
+        left = [
+            number
+            for number, name in enumerate(names)
+            if name not in (created if sources[number] in directories else sent)
+        ]
+        return [sources[one] for one in left], [targets[one] for one in left], batches.CallbackForRest(callback)
 
     async def _put_file(
         self,
@@ -717,13 +795,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 return
             raise
         if maxdepth is None:
-
-            async def remove(one: str) -> None:
-                await self._apply_or_add_to_transaction("remove", one, recursive=recursive, **selected)
-
-            await for_each(
-                _outermost_paths(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
-            )
+            await self._remove_each(_outermost_paths(found) if recursive else found, recursive, selected)
             return
         if self._intrans:
             raise ValueError(
@@ -736,7 +808,78 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 with contextlib.suppress(DirectoryNotEmpty):
                     await self._client.rmdir(one, **selected)
 
+    async def _remove_each(self, found: list[str], recursive: bool, options: dict[str, Any]) -> None:
+        if not self._intrans and options.keys() <= {"lease", "missing_ok"}:
+            removals = [(path, file_removal(path)) for path in found]
+            found = [found[number] for number in await try_in_batches(self._client, removals, options.get("lease"))]
+        deferred = DeferredErrors()
+
+        async def remove(path: str) -> None:
+            await deferred.run(
+                path, partial(self._apply_or_add_to_transaction, "remove", path, recursive=recursive, **options)
+            )
+
+        await for_each(found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        deferred.raise_first()
+
+    async def _copy(
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        on_error: str | None = None,
+        maxdepth: int | None = None,
+        batch_size: int | None = None,
+        **options: Any,
+    ) -> None:
+        """Copy a new directory in one step, and other files in batches. fsspec copies what those leave."""
+        selected = call_options.select(options, call_options.COPY)
+        if not self._intrans and selected.keys() <= {"lease"}:
+            self._require_writable()
+            lease = selected.get("lease")
+            if recursive and maxdepth is None and await self._try_copy_directory(path1, path2, lease):
+                return
+            view = self._view()
+            view._view_copies = []
+            await super(RaftfsFileSystem, view)._copy(path1, path2, recursive, on_error, maxdepth)
+            pairs = view._view_copies
+            copies = [(str(source), partial(view._add_copy, source, target)) for source, target in pairs]
+            left = [pairs[number] for number in await try_in_batches(self._client, copies, lease)]
+            path1 = [source for source, _ in left]
+            path2 = [target for _, target in left]
+        await super()._copy(path1, path2, recursive, on_error, maxdepth, batch_size, **options)
+
+    async def _try_copy_directory(self, path1: Any, path2: Any, lease: HeldLease | None) -> bool:
+        """Return False if ``path1`` is no directory, or if its copy exists or is too large for one step."""
+        path1 = stringify_path(path1)
+        path2 = stringify_path(path2)
+        if not isinstance(path1, str) or not isinstance(path2, str) or has_magic(path1) or not await self._isdir(path1):
+            return False
+        source = self._strip_protocol(path1)
+        target = self._strip_protocol(path2)
+        if not trailing_sep(path1) and (trailing_sep(path2) or await self._isdir(path2)):
+            target = paths.join(target, paths.split(source)[1])
+        try:
+            await self._client.copy(source, target, parents=True, lease=lease)
+        except RaftfsError as error:
+            if not is_batch_rejection(error):
+                raise
+            return False
+        return True
+
+    def _add_copy(self, path1: str, path2: str, changes: Transaction) -> None:
+        source = self._strip_protocol(path1)
+        target = self._strip_target(path2)
+        if self._listed_type(source) == "directory":
+            changes.mkdir(target, parents=True, exist_ok=True)
+        else:
+            target = paths.into_directory(target, paths.split(source)[1])
+            copy_and_move.file_change("copy", source, target, replace=True)(changes)
+
     async def _cp_file(self, path1: str, path2: str, **options: Any) -> None:
+        if self._view_copies is not None:
+            self._view_copies.append((path1, path2))
+            return
         selected = call_options.select(options, call_options.COPY)
         source = self._strip_protocol(path1)
         target = self._strip_target(path2)
@@ -769,9 +912,25 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                     raise ValueError(f"mv moves all of {source}, so it cannot apply maxdepth: use copy and rm")
         resolved = [await self._resolve_move(source, target) for source, target in dict.fromkeys(moves)]
         copy_and_move.check_moves(resolved)
-        for source, target in resolved:
-            if source != target:
-                await self._replace("rename", source, target, **selected)
+        await self._move_each([(source, target) for source, target in resolved if source != target], selected)
+
+    async def _move_each(self, moves: list[tuple[str, str]], options: dict[str, Any]) -> None:
+        if moves:
+            self._require_writable()
+        sources = {source for source, _ in moves}
+        # A batch checks the types of its sources only at its start, so it must not move a path twice.
+        can_batch = not self._intrans and options.keys() <= {"lease"} and len(sources) == len(moves)
+        # After a failure, a later move must not overwrite the source that has stayed.
+        are_independent = not self._intrans and sources.isdisjoint(target for _, target in moves)
+        deferred = DeferredErrors()
+        changes = []
+        for source, target in moves:
+            add = copy_and_move.file_change("rename", source, target, replace=True) if can_batch else None
+            change = Change(source, partial(self._replace, "rename", source, target, **options), add, None)
+            changes.append(deferred.guard(change) if are_independent else change)
+        async for _ in apply_in_order(self._client, changes, options.get("lease")):
+            pass
+        deferred.raise_first()
 
     async def _mv_file(self, path1: str, path2: str, **options: Any) -> None:
         """fsspec's version copies and removes, which deletes a file that is moved to its own path."""
@@ -860,6 +1019,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         cache_options: dict[str, Any] | None = None,
         **options: Any,
     ) -> RaftfsFile:
+        if mode == "rb" and block_size is None and cache_options is None and "cache_type" not in options:
+            return DefaultReader(self, path, **options)
         return RaftfsFile(self, path, mode, block_size, autocommit, cache_options=cache_options, **options)
 
     async def open_async(
@@ -922,6 +1083,12 @@ def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Opti
             urls.require_same_cluster(named, options)
     stripped = kind._strip_protocol(path)
     return [str(one) for one in stripped] if isinstance(path, list) else str(stripped)  # no ``DirectoryPath``
+
+
+def _is_normal_file_path(path: str) -> bool:
+    with contextlib.suppress(InvalidPath):
+        return paths.normalize(path) == path
+    return False
 
 
 def _make_local_directory(path: Path, metadata: dict[str, str]) -> None:

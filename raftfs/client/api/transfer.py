@@ -8,9 +8,10 @@ import asyncio
 import errno
 import os
 import stat as stat_flags
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+from operator import itemgetter
 from pathlib import Path
 from typing import IO, Final, TypeAlias
 
@@ -41,16 +42,8 @@ lazy from raftfs.client.local import symlinks
 lazy from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 lazy from raftfs.client.local.filters import ExcludeRules
 
-CLIENT_BUNDLE_BYTES_MIN: Final = 32 * 1024  # file content in the first request, and on slow connections
-CLIENT_BUNDLE_BYTES_MAX: Final = 512 * 1024  # small enough for one request
-CLIENT_BUNDLE_S_MIN: Final = 1.0  # after a faster request, the next one has more files
-CLIENT_BUNDLE_S_MAX: Final = 4.0  # after a slower request, the next one has fewer files
-
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
-
-
-_EXPORT_ENTRY_BYTES: Final = 400  # size of a file's entry in an export page, excluding its contents
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,46 +320,52 @@ def is_batch_rejection(error: RaftfsError) -> bool:
     return not isinstance(error, Unavailable | DeadlineExceeded) and error.outcome != "unknown"
 
 
-class BatchLimit:
-    """The number of bytes in a batch of small files, adjusted so that batches meet the deadline on slow connections."""
-
-    def __init__(self) -> None:
-        self.bytes_max = CLIENT_BUNDLE_BYTES_MIN
-
-    def adapt(self, batch_bytes: int, seconds: float) -> None:
-        """Adjust the limit to the duration of a batch. A fast batch vouches only for twice its own size."""
-        if seconds < CLIENT_BUNDLE_S_MIN:
-            self.bytes_max = max(self.bytes_max, min(2 * batch_bytes, CLIENT_BUNDLE_BYTES_MAX))
-        elif seconds > CLIENT_BUNDLE_S_MAX:
-            self.bytes_max = max(self.bytes_max // 2, CLIENT_BUNDLE_BYTES_MIN)
+def add_batch_to_error(error: RaftfsError, batch: Sequence[str]) -> None:
+    """Name the paths of a batch in an error that concerns them all, such as an unknown outcome."""
+    error.detail = f"{len(batch)} files, from {batch[0]} to {batch[-1]}: {error.detail}"
 
 
-class FileBatcher:
-    """Groups consecutive small files into batches that share a request. Each large file is a batch of its own."""
-
-    def __init__(self, files: Iterable[LocalFile]) -> None:
-        self._files = files
-        self.limit = BatchLimit()
-
-    def __iter__(self) -> Iterator[list[LocalFile]]:
-        batch: list[LocalFile] = []
-        size = 0
-        for file in self._files:
-            if file[2] > limits.INLINE_BYTES_MAX:
-                yield [file]
-                continue
-            if batch and (len(batch) == limits.CLIENT_BUNDLE_FILES_MAX or size + file[2] > self.limit.bytes_max):
-                yield batch
-                batch, size = [], 0
-            batch.append(file)
-            size += file[2]
-        if batch:
-            yield batch
+def group_by_size[T](
+    items: Iterable[T], size_of: Callable[[T], int], bytes_max: int, count_max: int
+) -> Iterator[list[T]]:
+    group: list[T] = []
+    size = 0
+    for item in items:
+        if group and (len(group) == count_max or size + size_of(item) > bytes_max):
+            yield group
+            group = []
+            size = 0
+        group.append(item)
+        size += size_of(item)
+    if group:
+        yield group
 
 
-def export_page_size_for(sizes: list[int]) -> int:
-    """Return how many entries to request per export page, so that files of these sizes fill about one batch."""
-    return CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
+def split_by_size(files: Sequence[LocalFile]) -> tuple[list[LocalFile], list[LocalFile]]:
+    """Return the files that a batch can carry, and the larger ones."""
+    small: list[LocalFile] = []
+    large: list[LocalFile] = []
+    for local, path, size in files:
+        group = small if size <= limits.INLINE_BYTES_MAX else large
+        group.append((local, path, size))
+    return small, large
+
+
+def plan_writes(files: Sequence[LocalFile]) -> Iterator[list[LocalFile]]:
+    """Group the small ones among these files into batches that share a transaction."""
+    small, _ = split_by_size(files)
+    return group_by_size(small, itemgetter(2), limits.CLIENT_WRITE_BATCH_BYTES, limits.CLIENT_BUNDLE_FILES_MAX)
+
+
+def find_regular_files(sources: Mapping[str, str]) -> list[LocalFile]:
+    """Return the regular files among these local paths, which are keyed by their paths in the store. Blocks briefly."""
+    found = []
+    for path, local in sources.items():
+        with suppress(OSError):  # its own upload reports that
+            status = os.lstat(local)
+            if stat_flags.S_ISREG(status.st_mode):
+                found.append((Path(local), path, status.st_size))
+    return found
 
 
 def read_small_files(files: list[LocalFile]) -> dict[str, tuple[bytes, os.stat_result]]:

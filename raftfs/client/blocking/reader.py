@@ -3,7 +3,9 @@
 import asyncio
 import io
 import os
-from collections.abc import Awaitable, Buffer, Callable, Iterator
+from collections.abc import Awaitable, Buffer, Callable, Coroutine, Iterator
+from functools import partial
+from typing import Any
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
@@ -39,15 +41,14 @@ class ReadableTextFile(io.TextIOWrapper):
         """The entry of the version that is read."""
 
 
-class RawReader(io.RawIOBase):
-    """The seekable raw stream under ``io.BufferedReader``. It reads a single version of the file."""
+class BlockingReader(io.RawIOBase):
+    """The seekable raw stream under ``io.BufferedReader``. It reads a single version of the file. A subclass provides
+    the event loop."""
 
     mode = "rb"
 
-    def __init__(self, get_runtime: Callable[[], ClientRuntime], reader: AsyncReader, name: str) -> None:
+    def __init__(self, reader: AsyncReader, name: str) -> None:
         super().__init__()
-        self._get_runtime = get_runtime  # keeps the client alive, whose finalizer would stop the thread
-        self._runtime = get_runtime()
         self._reader = reader
         # The reader is further if a call was interrupted before it had returned its data.
         self._position = reader.tell()
@@ -55,30 +56,32 @@ class RawReader(io.RawIOBase):
         self.name = name
         self.entry = reader.entry
 
+    def _wait_for[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        raise NotImplementedError
+
+    def _start(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        raise NotImplementedError
+
+    def _reopen_after_fork(self) -> None:
+        """In a forked child, call ``_replace_reader`` with one that has new connections."""
+        raise NotImplementedError
+
+    def _replace_reader(self, reader: AsyncReader) -> None:
+        reader.size = self._reader.size
+        self._inherited = self._reader  # its finalizers must not touch the parent's connection
+        self._reader = reader
+        self._turn = asyncio.Lock()
+
     def _run[T](self, call: Callable[[], Awaitable[T]]) -> T:
         require_open(self)
-        if (runtime := self._get_runtime()) is not self._runtime:
-            self._move_to(runtime)
+        self._reopen_after_fork()
 
         async def run_at(position: int) -> T:
             async with self._turn:
                 await self._reader.seek(position)
                 return await call()
 
-        return self._runtime.run(run_at(self._position))
-
-    def _move_to(self, runtime: ClientRuntime) -> None:
-        """Continue with new connections, as a forked child must."""
-
-        async def reopen() -> AsyncReader:
-            return AsyncReader(runtime.client._transport, self._reader._pinned, self.entry)
-
-        reader = runtime.run(reopen())
-        reader.size = self._reader.size
-        self._inherited = self._reader  # its finalizers must not touch the parent's connection
-        self._reader = reader
-        self._turn = asyncio.Lock()
-        self._runtime = runtime
+        return self._wait_for(partial(run_at, self._position))
 
     def readable(self) -> bool:
         require_open(self)
@@ -111,8 +114,33 @@ class RawReader(io.RawIOBase):
     def close(self) -> None:
         if not self.closed:
             # Do not wait, because the garbage collector may call this on any thread.
-            self._runtime.thread.spawn(_close_in_turn(self._reader, self._turn))
+            self._start(partial(_close_in_turn, self._reader, self._turn))
         super().close()
+
+
+class RawReader(BlockingReader):
+    """A ``BlockingReader`` on the event loop of a ``Client``."""
+
+    def __init__(self, get_runtime: Callable[[], ClientRuntime], reader: AsyncReader, name: str) -> None:
+        self._get_runtime = get_runtime  # keeps the client alive, whose finalizer would stop the thread
+        self._runtime = get_runtime()
+        super().__init__(reader, name)
+
+    def _wait_for[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        return self._runtime.run(work())
+
+    def _start(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        self._runtime.thread.spawn(work())
+
+    def _reopen_after_fork(self) -> None:
+        runtime = self._get_runtime()
+
+        async def reopen() -> AsyncReader:
+            return AsyncReader(runtime.client._transport, self._reader._pinned, self.entry)
+
+        if runtime is not self._runtime:
+            self._replace_reader(runtime.run(reopen()))
+            self._runtime = runtime
 
 
 async def _close_in_turn(reader: AsyncReader, turn: asyncio.Lock) -> None:

@@ -552,8 +552,7 @@ async def sync_from_store(
         linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
         await target.create_directories({name: entry for name, entry in stored.items() if name not in linked})
         needed = {name: files[name] for name in sizes if not target.is_omitted(name)}
-        together = 2 * len(needed) > len(files)
-        for name in await _download_files(client, target, needed, stats, keeper, options, revision, together=together):
+        for name in await _download_files(client, target, needed, stats, keeper, options, revision):
             plan.newer.append(name)
             del sizes[name], files[name]
     finally:
@@ -650,8 +649,6 @@ async def _download_files(
     keeper: NewerFileKeeper,
     options: SyncOptions,
     revision: StoreRevision,
-    *,
-    together: bool,
 ) -> list[str]:
     """Download the large files one at a time, each in concurrent chunks, and then all other files. Return those that
     ``update`` has skipped, because they were written since the comparison."""
@@ -687,13 +684,11 @@ async def _download_files(
                 if target.is_omitted(name):
                     del sizes[entry.path]
         await client._fetch_files(
-            target.top,
             sizes,
             target.path_for_stored,
             tally,
             options.concurrency,
             revision=revision,
-            together=together,
             changed_ns=times,
             omissions=target.omissions,
             may_replace=may_replace,

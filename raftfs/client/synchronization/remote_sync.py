@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from raftfs import limits
-from raftfs.client.api import transfer
+from raftfs.client.api import batched_reads, transfer
 from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.exact_ranges import read_exactly
@@ -21,6 +21,7 @@ from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.checksums import restated_checksums
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.encoding import read_query_params
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.http.routing.endpoints import LEADER_REQUEST
@@ -209,18 +210,27 @@ class _RemoteSyncRun:
         await create_directories(self._target_client, directories)
         sizes = {name: entries[name].size for name in names if entries[name].type == "file"}
 
-        async def send(group: list[transfer.LocalFile]) -> None:
-            batch = [name for _, name, _ in group]
-            if len(batch) == 1 or not await self._try_copy_batch([entries[name] for name in batch], tally):
-                for name in batch:
-                    with self._omissions.if_unreadable(entries[name].path):
-                        if not await self._try_copy_file(name, entries[name], tally):
-                            plan.newer.append(name)
-                            del sizes[name]
-                        tally.add(paths.join(self._target, name), 0, 1)
+        small, large = transfer.split_by_size([(Path(name), name, size) for name, size in sizes.items()])
+        unsent = dict.fromkeys(name for _, name, _ in small)
 
-        batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
-        await transfer.for_each(batches, send, self._options.concurrency)
+        async def send_batch(group: list[transfer.LocalFile]) -> None:
+            batch = [name for _, name, _ in group]
+            if len(batch) > 1 and await self._try_copy_batch([entries[name] for name in batch], tally):
+                for name in batch:
+                    del unsent[name]
+
+        async def send(name: str) -> None:
+            with self._omissions.if_unreadable(entries[name].path):
+                if not await self._try_copy_file(name, entries[name], tally):
+                    plan.newer.append(name)
+                    del sizes[name]
+                tally.add(paths.join(self._target, name), 0, 1)
+
+        concurrency = self._options.concurrency
+        await transfer.for_each([name for _, name, _ in large], send, concurrency)
+        batches = transfer.plan_writes(small)
+        await transfer.for_each(batches, send_batch, min(concurrency, limits.CLIENT_BATCHES_AT_ONCE))
+        await transfer.for_each(unsent, send, concurrency)
         return {name: size for name, size in sizes.items() if entries[name].path not in self._omissions.errors}
 
     async def _is_same_file(self, entry: TreeEntry, existing: TreeEntry) -> bool:
@@ -246,9 +256,7 @@ class _RemoteSyncRun:
         contents: list[bytes] = []
         if self._target_client is not self._client:
             try:
-                contents = await asyncio.gather(
-                    *(self._client.read(entry.path, at=self._revision) for entry in entries)
-                )
+                contents = await self._read_all([entry.path for entry in entries])
             except FILE_READ_ERRORS:
                 return False
         for number, entry in enumerate(entries):
@@ -270,6 +278,17 @@ class _RemoteSyncRun:
         for entry in entries:
             tally.add(paths.join(self._target, paths.relative_to(entry.path, self._source)), entry.size, 1)
         return True
+
+    async def _read_all(self, selected: list[str]) -> list[bytes]:
+        query = read_query_params("linearizable", None, self._revision)
+        found = await batched_reads.read_small_files(self._client, selected, query)
+
+        async def read(path: str) -> bytes:
+            if path in found:
+                return found[path].data or b""
+            return await self._client.read(path, at=self._revision)
+
+        return await asyncio.gather(*map(read, selected))
 
     def _inherited_metadata_removals(self, entry: TreeEntry) -> dict[str, str | None]:
         """Return the metadata changes that remove the mode and owner that a copy inherits from the file it replaces."""

@@ -1,14 +1,14 @@
 """Reads the versions and delete markers of a cluster. Requires permission to read the paths."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, suppress
 from typing import Final
-from urllib.parse import quote
 
 import msgspec
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.api.batched_reads import split_for_urls
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.download import open_download_with_entry
@@ -209,22 +209,6 @@ def _build_query(
     if newest is not None:
         query["newest"] = str(newest)
     return query
-
-
-def split_for_urls(paths: Sequence[str], other_bytes: int = 0) -> Iterator[list[str]]:
-    """Split the paths into groups that fit into a URL, which has ``other_bytes`` more for each path."""
-    group = list[str]()
-    length = 0
-    for path in paths:
-        needed = len(quote(path, safe="")) + len("%2F") + other_bytes
-        if group and (len(group) == limits.EXPORT_PATHS_MAX or length + needed > limits.EXPORT_PATHS_BYTES_MAX):
-            yield group
-            group = []
-            length = 0
-        group.append(path)
-        length += needed
-    if group:
-        yield group
 
 
 async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGenerator[KeyHistory]:

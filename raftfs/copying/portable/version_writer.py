@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.transfer import BatchLimit, for_each
+from raftfs.client.api.transfer import for_each
 from raftfs.client.http.body import SeekableBody
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
@@ -32,7 +32,7 @@ from raftfs.errors import RaftfsError
 
 _BATCH_RECORDS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # a record takes up to three operations
 _BATCH_BYTES_MAX: Final = 2 * limits.CHUNK_BYTES
-_JSON_BYTES_MAX: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
+_JSON_BYTES_MAX: Final = limits.CLIENT_BATCHES_AT_ONCE * limits.CLIENT_WRITE_BATCH_BYTES  # one is sent at a time
 _OPERATION_JSON_BYTES: Final = 400  # without the path, the metadata and the data
 _ROUNDS_MAX: Final = 8  # of looking a path up and changing it; more are needed only if others write to it
 
@@ -180,7 +180,6 @@ class VersionWriter:
         self._commit_lock: AbstractAsyncContextManager[object] = nullcontext() if commit is None else asyncio.Lock()
         self._is_replicator = commit is not None
         self._concurrency = concurrency
-        self._batch_limit = BatchLimit()
         self._tasks = set[asyncio.Task[None]]()
         self._keys = list[_Key]()
         self._queued_records = 0
@@ -342,7 +341,7 @@ class VersionWriter:
         for change in changes:
             json_bytes += change.json_bytes
             size += change.size
-            is_full = json_bytes > min(_JSON_BYTES_MAX, self._batch_limit.bytes_max) or size > _BATCH_BYTES_MAX
+            is_full = json_bytes > _JSON_BYTES_MAX or size > _BATCH_BYTES_MAX
             if group and (is_full or len(group) == _BATCH_RECORDS_MAX):
                 yield group
                 group = []
@@ -372,7 +371,6 @@ class VersionWriter:
         if not changes:
             return
         is_streamed = any(one.content is not None and isinstance(one.content.data, SeekableBody) for one in changes)
-        started_s = time.monotonic()
         try:
             await self._commit_transaction(self._build_transaction(changes))
         except RaftfsError as error:
@@ -385,8 +383,6 @@ class VersionWriter:
             await self._apply(changes[: len(changes) // 2])
             await self._apply(changes[len(changes) // 2 :])
             return
-        if not is_streamed:
-            self._batch_limit.adapt(sum(one.json_bytes for one in changes), time.monotonic() - started_s)
         for change in changes:
             self._count(change)
             change.content = None

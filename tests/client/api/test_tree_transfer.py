@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import AsyncClient, errors, limits
-from raftfs.client.api.transfer import CLIENT_BUNDLE_BYTES_MIN, BatchLimit, FileBatcher
+from raftfs import AsyncClient, errors
 
 FILE_COUNT = 250
 
@@ -54,28 +53,3 @@ async def test_rejected_file_does_not_block_the_rest_of_its_batch(fs: AsyncClien
     with pytest.raises(errors.IsADirectory):
         await fs.put_tree(tmp_path, folder, concurrency=1)
     assert [await fs.read(f"{folder}/{name}") for name in "ab"] == [b"new", b"new"]
-
-
-def test_batch_size_grows_while_fast_and_shrinks_when_slow() -> None:
-    size = 4096
-    files = [(Path(str(number)), f"/{number}", size) for number in range(1000)]
-    files.insert(3, (Path("large"), "/large", limits.INLINE_BYTES_MAX + 1))
-    batcher = FileBatcher(files)
-    lengths, sent = [], []
-    for number, group in enumerate(batcher):
-        lengths.append(len(group))
-        sent += group
-        if len(group) > 1:
-            batcher.limit.adapt(len(group) * size, 0.1 if number < 8 else 10.0)
-    assert lengths[:2] == [1, CLIENT_BUNDLE_BYTES_MIN // size]
-    assert max(lengths) == limits.CLIENT_BUNDLE_FILES_MAX
-    assert lengths[-2] == CLIENT_BUNDLE_BYTES_MIN // size
-    assert sorted(sent) == sorted(files)
-
-
-@pytest.mark.parametrize(("batch_bytes", "factor"), [(100, 1), (CLIENT_BUNDLE_BYTES_MIN, 2)])
-def test_tiny_or_concurrent_batches_do_not_make_a_slow_link_look_fast(batch_bytes: int, factor: int) -> None:
-    limit = BatchLimit()
-    for _ in range(limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT):
-        limit.adapt(batch_bytes, 0.9)
-    assert limit.bytes_max == factor * CLIENT_BUNDLE_BYTES_MIN

@@ -2,14 +2,14 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping
-from contextlib import aclosing, nullcontext, suppress
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from pathlib import Path
 from typing import IO, Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
-from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
+from raftfs.client.api.omissions import Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError
@@ -23,10 +23,10 @@ from raftfs.client.local import durability, modes
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread, to_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
+from raftfs.errors import AlreadyExists, PreconditionFailed, RaftfsError, StorageFull
 from raftfs.models import Consistency, Entry
+lazy from raftfs.client.api import batched_reads
 lazy from raftfs.client.async_files import is_async_target
-lazy from raftfs.client.export_pages import TreeEntry
 lazy from raftfs.client.http.uploading.private_uploads import discard_uploads
 lazy from raftfs.client.http.uploading.upload_records import find_or_create_upload
 lazy from raftfs.client.local.files import MayReplace
@@ -140,7 +140,6 @@ class FileTransferMixin(StoreCalls):
         conditions = conditions or {}
         sent: dict[str, int] = {}
         tally = Tally(report, sum(size for _, _, size in files), len(files))
-        batcher, time_s = transfer.FileBatcher(files), asyncio.get_running_loop().time
 
         def record_sent(name: str, result: Entry | OperationResult) -> None:
             sent[name] = result.size
@@ -166,22 +165,38 @@ class FileTransferMixin(StoreCalls):
             else:
                 record_sent(name, entry)
 
-        async def send_batch(files: list[LocalFile]) -> None:
-            if len(files) > 1 and ack == "quorum":
-                started_s = time_s()
-                for name, result in (await self._upload_batch(files, tally, keep, conditions)).items():
-                    record_sent(name, result)
-                batcher.limit.adapt(sum(size for _, _, size in files), time_s() - started_s)
-            for file in files:
-                if file[1] not in sent:
-                    await send(file)
+        async def record_batched(name: str, result: OperationResult) -> None:
+            record_sent(name, result)
 
         async def create_directory(name: str) -> None:
             await self.mkdir(name, parents=True, exist_ok=True)
 
         await transfer.for_each(empty, create_directory, concurrency)
-        await transfer.for_each(batcher, send_batch, concurrency)
+        small, large = transfer.split_by_size(files)
+        await transfer.for_each(large, send, concurrency)
+        if ack == "quorum":
+            await self._send_small_files(small, tally, concurrency, record_batched, keep, conditions)
+        await transfer.for_each([file for file in small if file[1] not in sent], send, concurrency)
         return sent
+
+    async def _send_small_files(
+        self,
+        files: list[LocalFile],
+        tally: Tally,
+        concurrency: int,
+        on_sent: Callable[[str, OperationResult], Awaitable[object]],
+        keep: transfer.MetadataFromStat = lambda found: {},
+        conditions: Mapping[str, Mapping[str, Any]] | None = None,
+    ) -> None:
+        """Upload those files that batches can carry, and call ``on_sent`` for each. This is only a shortcut: the
+        caller uploads the others one by one, which reports their errors. For the arguments, see ``_send_files``."""
+
+        async def send(batch: list[LocalFile]) -> None:
+            if len(batch) > 1:
+                for name, result in (await self._upload_batch(batch, tally, keep, conditions or {})).items():
+                    await on_sent(name, result)
+
+        await transfer.for_each(transfer.plan_writes(files), send, min(concurrency, limits.CLIENT_BATCHES_AT_ONCE))
 
     async def _upload_batch(
         self,
@@ -201,15 +216,21 @@ class FileTransferMixin(StoreCalls):
             return {}
 
         async def commit(*, expects_new: bool) -> list[OperationResult]:
+            options = {name: conditions.get(name, {}) for name in contents}
+            metadata: dict[str, dict[str, str]] = {}
+
+            async def prepare(name: str) -> None:
+                _, status = contents[name]
+                if expects_new and not options[name] and modes.is_restricted(status.st_mode):
+                    options[name] = {"if_absent": True}  # saves looking up the mode of the file that it would replace
+                is_new = options[name].get("if_absent", False)
+                metadata[name] = await self._mode_metadata(name, status.st_mode, is_new) | get_metadata(status)
+
+            await transfer.for_each(contents, prepare, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             tx = Transaction()
-            for name, (data, status) in contents.items():
-                options = conditions.get(name, {})
-                if expects_new and not options and modes.is_restricted(status.st_mode):
-                    options = {"if_absent": True}  # saves looking up the mode of the file that it would replace
-                metadata = await self._mode_metadata(name, status.st_mode, options.get("if_absent", False))
-                metadata |= get_metadata(status)
+            for name, (data, _) in contents.items():
                 content_type = encoding.guess_content_type(name)
-                tx.write(name, data, content_type=content_type, metadata=metadata, parents=True, **options)
+                tx.write(name, data, content_type=content_type, metadata=metadata[name], parents=True, **options[name])
             return (await self._commit(tx)).results
 
         try:
@@ -220,16 +241,16 @@ class FileTransferMixin(StoreCalls):
                     raise
                 results = await commit(expects_new=False)
         except RaftfsError as error:
-            if not transfer.is_batch_rejection(error):
-                raise
-            return {}
+            if transfer.is_batch_rejection(error):
+                return {}
+            transfer.add_batch_to_error(error, [*contents])
+            raise
         for name, (data, _) in contents.items():
             tally.add(name, len(data), 1)
         return dict(zip(contents, results, strict=True))
 
     async def _fetch_files(
         self,
-        top: str,
         sizes: dict[str, int],
         place: Callable[[str], Path],
         tally: Tally,
@@ -237,47 +258,57 @@ class FileTransferMixin(StoreCalls):
         *,
         revision: StoreRevision | None,
         consistency: Consistency = "linearizable",
-        together: bool = True,
         changed_ns: Mapping[str, int] | None = None,
         omissions: Omissions | None = None,
         may_replace: MayReplace | None = None,
     ) -> None:
-        """Download selected files below the directory ``top``, at a single revision. When this returns, they are
-        durable. Stored symbolic links fail with an OSError.
+        """Download files at a single revision. When this returns, they are durable. Stored symbolic links fail with an
+        OSError.
 
         - ``sizes``: the size of each file to download, keyed by path.
         - ``place``: returns the local path for a file.
-        - ``together``: fetch small files in batches, from a paged export of everything below ``top``. If most files are
-          needed, this is faster than one request per file.
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
         - ``omissions``: receives the files that cannot be read or written. Without it, the first one raises its error.
         """
         times = changed_ns or {}
-        remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
-
-        async def save(entries: list[TreeEntry]) -> None:
-            for path, length in await run_in_thread(transfer.write_small_files, entries, place, times, may_replace):
-                tally.add(path, length, 1)
-                remaining.discard(path)
+        query = encoding.read_query_params(consistency, None, revision)
 
         async def fetch(path: str) -> None:
             with nullcontext() if omissions is None else omissions.if_download_fails(path):
                 await self._download_file(path, place(path), query, tally, None, times.get(path), may_replace)
 
-        small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
-        if together and len(small) > 1:
-            limit = transfer.export_page_size_for(small)
-            exported = self._export_pages(
-                top, revision=revision, data_since=0, limit=limit, consistency=consistency, skip_pruned=True
+        saved = await self._fetch_small_files(sizes, place, tally, concurrency, query, times, may_replace)
+        remaining = [path for path in sizes if path not in saved]
+        await transfer.for_each(remaining, fetch, concurrency)
+        await run_in_thread(durability.flush_names, map(place, remaining))
+
+    async def _fetch_small_files(
+        self,
+        sizes: Mapping[str, int],
+        place: Callable[[str], Path],
+        tally: Tally,
+        concurrency: int,
+        query: Mapping[str, str],
+        changed_ns: Mapping[str, int] | None = None,
+        may_replace: MayReplace | None = None,
+    ) -> dict[str, int]:
+        """Durably download those files that batches can carry, and return their sizes. This is only a shortcut: the
+        caller downloads the others one by one, which reports their errors. For the arguments, see ``_fetch_files``."""
+        saved: dict[str, int] = {}
+        permits = asyncio.Semaphore(limits.CLIENT_BATCHES_AT_ONCE)
+
+        async def fetch(batch: list[str]) -> None:
+            async with permits:
+                found = await batched_reads.read_small_files(self, batch, query)
+            if not found:
+                return
+            written = await run_in_thread(
+                transfer.write_small_files, [*found.values()], place, changed_ns or {}, may_replace
             )
-            step = limits.CLIENT_BUNDLE_FILES_MAX
-            # Public paths can be listed and read without a token, but not exported. The single downloads below report
-            # any file that the store cannot read.
-            with suppress(Unauthorized, Forbidden, *FILE_READ_ERRORS):
-                async with aclosing(exported):
-                    async for page in exported:
-                        found = [entry for entry in page.entries if entry.data is not None and entry.path in sizes]
-                        groups = (found[at : at + step] for at in range(0, len(found), step))
-                        await transfer.for_each(groups, save, concurrency)
-        await transfer.for_each([path for path in sizes if path in remaining], fetch, concurrency)
-        await run_in_thread(durability.flush_names, map(place, sizes))
+            for path, length in written:
+                saved[path] = length
+                tally.add(path, length, 1)
+
+        await transfer.for_each(batched_reads.plan_reads(sizes), fetch, concurrency)
+        await run_in_thread(durability.flush_names, map(place, saved))
+        return saved

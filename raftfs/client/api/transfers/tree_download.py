@@ -166,7 +166,6 @@ async def download_tree(
     with progress_reporter(progress, top) as report:
         tally = Tally(report, sum(files.values()), len(files))
         await client._fetch_files(
-            top,
             files,
             target.path_for_stored,
             tally,

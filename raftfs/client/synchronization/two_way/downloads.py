@@ -69,13 +69,11 @@ class _Downloads:
     async def _fetch(self) -> None:
         context = self._context
         await context.client._fetch_files(
-            context.top,
             self._sizes,
             lambda path: self._staged[self._name_of[path]],
             self._tally,
             context.concurrency,
             revision=context.plan.record.revision,
-            together=2 * len(self._sizes) > len(context.plan.stored),
             changed_ns={entry.path: entry_mtime_ns(entry) for entry in self._entries},
             omissions=_FailedFiles(self._on_failed),
         )

@@ -1,12 +1,10 @@
 """Uploads files, unless their paths in the store have changed since the listing. A rejected file stops no other."""
 
-import asyncio
 import os
 from contextlib import suppress
 from typing import Any, Final
 
 from raftfs.client.api import transfer
-from raftfs.client.api.transfer import LocalFile
 from raftfs.client.api.transfers.links import upload_link
 from raftfs.client.http.body import open_local_body
 from raftfs.client.local.stored_links import is_stored_link
@@ -19,6 +17,7 @@ from raftfs.common import paths
 from raftfs.common.disk.file_attributes import execution_changes, is_executable, metadata_for_stat
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import Forbidden, InvalidPath, NotFound, ObjectLocked, TooLarge
+lazy from raftfs.models.transactions import OperationResult
 
 ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
 PATH_REJECTIONS: Final = (Forbidden, InvalidPath, ObjectLocked, TooLarge)
@@ -34,29 +33,26 @@ class Uploads:
         self._links = sorted(names & tree.stored_links)
         regular = sorted(names - tree.stored_links)
         files = [(tree.path / name, context.remote_path(name), tree.sizes[name]) for name in regular]
-        self._batcher = transfer.FileBatcher(files)
+        self._files = files
         self._tally = Tally(context.report, sum(size for _, _, size in files), len(files))
 
     async def run(self) -> None:
-        await transfer.for_each(self._batcher, self._send_batch, self._context.concurrency)
-        await transfer.for_each(self._links, self._send, self._context.concurrency)
+        concurrency = self._context.concurrency
+        top = self._context.top
+        small, large = transfer.split_by_size(self._files)
+        await transfer.for_each([paths.relative_to(path, top) for _, path, _ in large], self._send, concurrency)
+        unsent = {path: paths.relative_to(path, top) for _, path, _ in small}
+        conditions = {path: self._condition(name) for path, name in unsent.items()}
+
+        async def finish(path: str, result: OperationResult) -> None:
+            await self._finish(unsent.pop(path), result.revision)
+
+        await self._client._send_small_files(small, self._tally, concurrency, finish, metadata_for_stat, conditions)
+        await transfer.for_each([*unsent.values(), *self._links], self._send, concurrency)
 
     def _condition(self, name: str) -> dict[str, Any]:
         entry = self._plan.remote_files.get(name)
         return {"if_absent": True} if entry is None else {"if_match": entry.revision}
-
-    async def _send_batch(self, files: list[LocalFile]) -> None:
-        names = {path: paths.relative_to(path, self._context.top) for _, path, _ in files}
-        if len(files) > 1:
-            time_s = asyncio.get_running_loop().time
-            started_s = time_s()
-            conditions = {path: self._condition(name) for path, name in names.items()}
-            results = await self._client._upload_batch(files, self._tally, metadata_for_stat, conditions)
-            self._batcher.limit.adapt(sum(size for _, _, size in files), time_s() - started_s)
-            for path, result in results.items():
-                await self._finish(names.pop(path), result.revision)
-        for name in names.values():
-            await self._send(name)
 
     async def _send(self, name: str) -> None:
         local = self._tree.path / name

@@ -7,6 +7,7 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.api.batched_reads import split_for_urls
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -16,7 +17,6 @@ from raftfs.copying.backup.archive.bundle_catalog import BundledChunkCatalog
 from raftfs.copying.backup.archive.manifest import BackupChunk
 from raftfs.copying.backup.archive.store import BackupDirectory
 from raftfs.copying.backup.archive.tar import TarWriter
-from raftfs.copying.portable.version_export import split_for_urls
 from raftfs.errors import CorruptData
 
 BACKUP_BUNDLED_BYTES_MAX: Final = 32 * 1024  # smaller chunks share an object; each larger one is an object of its own

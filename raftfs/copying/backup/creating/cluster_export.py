@@ -6,14 +6,13 @@ from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.export_pages import TreeEntry, TreePage, decode_page
-from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_response
+from raftfs.client.api.batched_reads import export_entries
+from raftfs.client.export_pages import TreeEntry, TreePage
 from raftfs.client.synchronization.tree_comparison import join_continued_entries
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.changed_paths import ChangedPaths, KeyRange
-from raftfs.copying.portable.version_export import export_versions, is_plain_file, read_histories, split_for_urls
+from raftfs.copying.portable.version_export import export_versions, is_plain_file, read_histories
 from raftfs.copying.portable.versions import KeyHistory
 from raftfs.errors import BadAnswer
 
@@ -61,14 +60,8 @@ class ClusterExport(NamedTuple):
         if self.data_since is not None:
             query["data_since"] = str(self.data_since)
         entries = []
-        for group in split_for_urls(selected):
-            while group:
-                request = Request("GET", "/v1/export/entries", query=query | {"paths": "/".join(group)})
-                page = decode_page(await self.client._transport.send(request, read_response), request.target)
-                entries += self._checked_entries(page)
-                if page.next is not None and page.next not in group[1:]:
-                    raise BadAnswer(f"the export of single entries continues at the unexpected path {page.next}")
-                del group[: len(group) if page.next is None else group.index(page.next)]
+        async for page in export_entries(self.client, selected, query):
+            entries += self._checked_entries(page)
         return entries
 
     def _checked_entries(self, page: TreePage) -> list[TreeEntry]:

@@ -5,7 +5,6 @@ restored, so an interrupted restore can be resumed by running it again.
 """
 
 import asyncio
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, closing, suppress
 from typing import Final, TypeAlias
@@ -13,7 +12,7 @@ from typing import Final, TypeAlias
 from raftfs import limits
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
+from raftfs.client.api.transfer import for_each, is_batch_rejection
 from raftfs.client.checksums import restated_checksums
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import Tally
@@ -69,7 +68,7 @@ class FileRestore:
         self._snapshot_revision = snapshot_revision
         self._is_admin = is_admin
         self.omissions = Omissions()  # not those of the job: only the files were requested
-        self._batch_limit = BatchLimit()
+        self._batch_permits = asyncio.Semaphore(limits.CLIENT_BATCHES_AT_ONCE)
         self._buckets = BucketSettingsRestorer(job.client, self.omissions)
         self._settings = SettingsRestorer(job, roots, self.omissions)
         self._locked_directories = set[str]()  # the cluster's directories with object lock, whose metadata is kept
@@ -176,7 +175,7 @@ class FileRestore:
 
     async def _restore_subtree(self, root: Root, revision: StoreRevision, tally: Tally) -> None:
         pairs = self._iter_pairs(root, RemoteTree(self._client, revision))
-        async with aclosing(pairs), aclosing(_iter_batches(pairs, self._batch_limit)) as batches:
+        async with aclosing(pairs), aclosing(_iter_batches(pairs)) as batches:
             lock = asyncio.Lock()
 
             async def work(_: int) -> None:
@@ -239,14 +238,13 @@ class FileRestore:
             tx = await run_in_thread(self._build_transaction, batch)
         except CorruptData, NotFound:  # the backup lacks the data of one file
             return False
-        started_s = time.monotonic()
         try:
-            await self._client._commit(tx)
+            async with self._batch_permits:
+                await self._client._commit(tx)
         except RaftfsError as error:
             if not is_batch_rejection(error):
                 raise
             return False
-        self._batch_limit.adapt(sum(_entry_bytes(*entry) for entry in batch), time.monotonic() - started_s)
         return True
 
     def _build_transaction(self, batch: _Batch) -> Transaction:
@@ -332,7 +330,7 @@ class FileRestore:
                     yield pair
 
 
-async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLimit) -> AsyncGenerator[_Batch]:
+async def _iter_batches(pairs: AsyncIterator[BackupClusterPair]) -> AsyncGenerator[_Batch]:
     """Group the backup's directories and small files for transactions. Each large file is a batch of its own."""
     batch: _Batch = []
     batch_bytes = 0
@@ -343,7 +341,7 @@ async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLim
             yield [(pair, item)]
             continue
         size = _entry_bytes(pair, item)
-        if batch and (len(batch) == _BATCH_ENTRIES_MAX or batch_bytes + size > limit.bytes_max):
+        if batch and (len(batch) == _BATCH_ENTRIES_MAX or batch_bytes + size > limits.CLIENT_WRITE_BATCH_BYTES):
             yield batch
             batch, batch_bytes = [], 0
         batch.append((pair, item))
