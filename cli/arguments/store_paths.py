@@ -1,7 +1,7 @@
 """Arguments that are store paths: the optional ``raftfs:`` or ``NAME:`` prefix, shell completion and glob patterns."""
 
 import re
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 lazy from collections.abc import Iterable
 
 import typer
@@ -14,6 +14,7 @@ from raftfs_cli import selection
 from raftfs_cli.arguments.completion import complete_store_path
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.moments import as_point_in_time
+lazy from raftfs.models import Entry
 
 _WILDCARD: Final = re.compile(r"[*?]")
 """A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
@@ -73,23 +74,38 @@ def require_plain_paths[PathsT: (str, "list[str]", None)](given: PathsT) -> Path
     return given
 
 
-async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
+def may_be_pattern(word: str) -> bool:
+    return _WILDCARD.search(word) is not None
+
+
+class Match(NamedTuple):
+    """A path that an argument selects."""
+
+    path: str
+    entry: Entry | None  # None if the argument was no pattern, so that the path has not been looked up
+
+    @property
+    def listed_file(self) -> Entry | None:
+        return self.entry if self.entry is not None and self.entry.type == "file" else None
+
+
+async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[Match]:
     """Expand glob patterns to store paths; the name of an existing file is taken literally. ``*``, ``?`` and ``**`` are
     wildcards, and so is ``[ab]`` if combined with one of them. Raises NotFound if a pattern matches nothing.
 
     ``[`` alone makes no pattern, so that running ``rm '/d[1].csv'`` twice cannot delete ``/d1.csv``.
     """
-    found: list[str] = []
+    found: list[Match] = []
     options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
     for word in words:
-        pattern = await _to_glob_unless_existing(client, word, options) if _WILDCARD.search(word) else None
+        pattern = await _to_glob_unless_existing(client, word, options) if may_be_pattern(word) else None
         if pattern is None:
-            found.append(word)
+            found.append(Match(word, None))
             continue
-        matches = sorted([entry.path async for entry in client.glob(pattern, **options)])
+        matches = [Match(entry.path, entry) async for entry in client.glob(pattern, **options)]
         if not matches:
             raise NotFound(f"no files match {word}")
-        found += matches
+        found += sorted(matches, key=lambda match: match.path)
     return found
 
 
@@ -98,11 +114,11 @@ async def _to_glob_unless_existing(client: AsyncClient, word: str, options: dict
     parts = word.split("/")
     for number, part in enumerate(parts):
         if _WILDCARD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):
-            return "/".join([*map(escape, parts[:number]), *_escape_literal_parts(parts[number:])])
+            return "/".join([*map(escape, parts[:number]), *escape_literal_parts(parts[number:])])
     return None
 
 
-def _escape_literal_parts(parts: list[str]) -> list[str]:
+def escape_literal_parts(parts: list[str]) -> list[str]:
     return [part if _WILDCARD.search(part) else escape(part) for part in parts]
 
 

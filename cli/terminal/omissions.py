@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from raftfs.client.api.omissions import Omissions
 from raftfs_cli.terminal import output
+lazy from raftfs.client.api.batched_changes import DeferredErrors
 
 
 @contextmanager
@@ -13,3 +14,16 @@ def reporting_omissions() -> Iterator[Omissions]:
     omissions = Omissions(lambda _, error: output.report_error(error))
     yield omissions
     omissions.raise_if_any()
+
+
+@contextmanager
+def reporting_deferred_errors() -> Iterator[DeferredErrors]:
+    """Print the deferred errors after the block. The last one is raised instead, unless the block has its own."""
+    deferred = DeferredErrors()
+    try:
+        yield deferred
+        if deferred.errors:
+            raise deferred.errors.pop()
+    finally:
+        for error in deferred.errors:
+            output.report_error(error)

@@ -121,26 +121,31 @@ def _version_end_text(version: Version) -> str:
     return f"{output.local_time(version.ended_ms)} {'deleted' if version.removed else 'replaced'}{by}"
 
 
+RestoreTarget = Annotated[
+    str | None,
+    store_paths.path_argument(
+        metavar="DST", help="Restore it to this path, which must not be a deleted one. Default: its original path."
+    ),
+]
+RestoreRevision = Annotated[
+    str | None,
+    typer.Option(
+        "--revision",
+        metavar="REVISION",
+        help="Restore from this revision number or snapshot name. Default: the latest version.",
+    ),
+]
+Replace = Annotated[bool, typer.Option("--replace", help="Replace an existing file or directory.")]
+
+
 @app.command("restore")
 @connection.with_client_options
 def undelete(
     path: Annotated[str, store_paths.path_argument(help="The file or directory to restore.")],
-    target: Annotated[
-        str | None,
-        store_paths.path_argument(
-            metavar="DST", help="Restore it to this path, which must not be a deleted one. Default: its original path."
-        ),
-    ] = None,
-    revision: Annotated[
-        str | None,
-        typer.Option(
-            "--revision",
-            metavar="REVISION",
-            help="Restore from this revision number or snapshot name. Default: the latest version.",
-        ),
-    ] = None,
+    target: RestoreTarget = None,
+    revision: RestoreRevision = None,
     at: revisions.AtOption = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Replace an existing file or directory.")] = False,
+    replace: Replace = False,
 ) -> None:
     """Restore a deleted file or directory, or an older version of one.
 

@@ -71,7 +71,7 @@ def ls(
         if output.is_json_mode():
             await _print_pages_as_json(_list_pages_of_paths(client, given, **options))
         elif len(given) == 1:
-            await _print_listing(client, given[0], style, options)
+            await _print_listing(client, given[0].path, style, options)
         else:
             await _print_listings(client, given, style, options)
 
@@ -89,9 +89,11 @@ async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, opt
         _print_entries(page.entries, paths.normalize(path), style)
 
 
-async def _print_listings(client: AsyncClient, given: list[str], style: _ListFormat, options: dict[str, Any]) -> None:
+async def _print_listings(
+    client: AsyncClient, given: list[store_paths.Match], style: _ListFormat, options: dict[str, Any]
+) -> None:
     """Print the files first, then each directory under a heading with its path, as Unix ls does."""
-    found = [await client.stat(path, **connection.file_option_kwargs()) for path in given]
+    found = [entry or await client.stat(path, **connection.file_option_kwargs()) for path, entry in given]
     files = [entry for entry in found if entry.type == "file"]
     _print_entries(files, "", style)
     is_first = not files
@@ -103,9 +105,15 @@ async def _print_listings(client: AsyncClient, given: list[str], style: _ListFor
             await _print_listing(client, entry.path, style, options)
 
 
-async def _list_pages_of_paths(client: AsyncClient, given: list[str], **options: Any) -> AsyncIterator[EntryList]:
-    for path in given:
-        async for page in _list_pages(client, path, **options, **connection.read_option_kwargs()):
+async def _list_pages_of_paths(
+    client: AsyncClient, given: list[store_paths.Match], **options: Any
+) -> AsyncIterator[EntryList]:
+    for number, match in enumerate(given, 1):
+        # Only the last page's revision is printed, so that one is requested.
+        if match.listed_file is not None and options["glob"] is None and number < len(given):
+            yield EntryList(entries=[match.listed_file], next=None, revision=0)
+            continue
+        async for page in _list_pages(client, match.path, **options, **connection.read_option_kwargs()):
             yield page
 
 
@@ -279,7 +287,15 @@ def du(
             )
 
     async def show(client: AsyncClient) -> None:
-        for path in await store_paths.expand_globs(client, measured or ["/"], **connection.read_option_kwargs()):
+        for path, listed in await store_paths.expand_globs(
+            client, measured or ["/"], **connection.read_option_kwargs()
+        ):
+            if listed is not None and listed.type == "file":
+                total = _DirectorySize(path, 0)
+                total.files = 1
+                total.bytes = listed.size
+                emit([total])
+                continue
             if levels == 0 and not connection.read_option_kwargs() and await client.isdir(path):
                 usage, total = await client.admin.quotas.show(path), _DirectorySize(paths.normalize(path), 0)
                 total.files, total.bytes = usage.files, usage.bytes
@@ -385,7 +401,7 @@ def find(
 
     async def show(client: AsyncClient) -> None:
         shown, revision = output.JsonListPrinter(), 0
-        for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_option_kwargs()):
+        for top, _ in await store_paths.expand_globs(client, tops or ["/"], **connection.read_option_kwargs()):
             search = _search_public if public else _search_by_name
             async for page in search(client, top, name, omissions):
                 found = [entry for entry in page.entries if matches(entry)]

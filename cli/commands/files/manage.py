@@ -4,23 +4,30 @@ import re
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
 from raftfs.common import paths
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, PreconditionFailed, RaftfsError
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
+from raftfs_cli.arguments.store_paths import Match
 from raftfs_cli.commands.files import transfer
 from raftfs_cli.commands.files.cross_cluster_copy import copy_between_clusters
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.omissions import reporting_deferred_errors
 lazy from raftfs.client import AsyncClient, Slice, copy_and_move
+lazy from raftfs.client.api.batched_changes import Change, apply_in_order, file_removal
 lazy from raftfs.client.http.body import make_body, spool_to_seekable
 lazy from raftfs.models import Entry
+
+type _Change = Change[Entry | str | None]
+"""Its result is what to print, or None if nothing was changed."""
 
 SourcesAndTarget = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_store_path)
@@ -56,28 +63,68 @@ def rm(
     if_match: Annotated[
         FileRevision | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
     ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="List the paths, but delete nothing.")] = False,
 ) -> None:
     """Delete files, or directories with -r.
 
-    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
+    A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name. If a match cannot
+    be deleted, it is reported, and the others are deleted.
     """
 
-    async def remove(client: AsyncClient) -> AsyncIterator[str]:
-        for path in await _expand_paths_to_delete(client, removed, recursive=recursive, force=force):
+    async def remove_alone(client: AsyncClient, path: str) -> str | None:
+        try:
+            await client.remove(path, recursive=recursive, if_match=if_match)
+        except NotFound:
+            if not force:
+                raise
+            return None
+        return paths.normalize(path)
+
+    async def remove(client: AsyncClient) -> AsyncIterator[Entry | str]:
+        changes = []
+        for match in await _expand_paths_to_delete(client, removed, recursive=recursive, force=force):
+            add = file_removal(match.path) if match.listed_file and if_match is None else None
+            change: _Change = Change(match.path, partial(remove_alone, client, match.path), add, match.path)
+            changes.append((match, change))
+        async for done in _apply_to_matches(client, changes):
+            yield done
+
+    async def preview(client: AsyncClient) -> list[str]:
+        found = []
+        for path, listed in await _expand_paths_to_delete(client, removed, recursive=recursive, force=force):
             try:
-                await client.remove(path, recursive=recursive, if_match=if_match)
+                entry = listed or await client.stat(path)
             except NotFound:
                 if not force:
                     raise
             else:
-                yield paths.normalize(path)
+                _check_removal(entry, recursive=recursive, if_match=if_match)
+                found.append(entry.path)
+        return found
 
-    _apply_and_print_changes(remove, "removed", "removed")
+    if dry_run:
+        selected = connection.run_with_client(preview)
+        output.result({"removed": selected, "dry_run": True}, *(f"would remove {path}" for path in selected))
+    else:
+        _apply_and_print_changes(remove, "removed", "removed")
 
 
-async def _expand_paths_to_delete(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
+def _check_removal(entry: Entry, *, recursive: bool, if_match: FileRevision | None) -> None:
+    """Raise the errors of a removal that the entry alone shows."""
+    if entry.type == "directory" and not recursive:
+        raise IsADirectory(f"{entry.path} is a directory")
+    if entry.path == paths.ROOT:
+        raise InvalidRequest("the root directory cannot be deleted")
+    if if_match is not None and entry.revision != if_match:
+        raise PreconditionFailed(f"{entry.path} has revision {entry.revision}, but revision {if_match} was expected")
+
+
+async def _expand_paths_to_delete(
+    client: AsyncClient, words: list[str], *, recursive: bool, force: bool
+) -> list[Match]:
     """Return the paths to delete. All patterns are expanded before anything is deleted."""
     found = []
+    matched = set[str]()
     for word in words:
         try:
             matches = await store_paths.expand_globs(client, [word])
@@ -85,13 +132,14 @@ async def _expand_paths_to_delete(client: AsyncClient, words: list[str], *, recu
             if not force:
                 raise
             continue
-        if matches == [word]:
-            await _reject_file_with_slash(client, word)
-        if matches != [word] and not recursive:
-            for path in matches:
-                if await client.isdir(path):
-                    raise IsADirectory(f"{path} is a directory")
-        found += matches
+        for match in matches:
+            if match.entry is None:
+                await _reject_file_with_slash(client, match.path)
+                found.append(match)
+            elif matched.isdisjoint([match.path, *paths.ancestors(match.path)]):  # or it is gone by its turn
+                _check_removal(match.entry, recursive=recursive, if_match=None)
+                matched.add(match.path)
+                found.append(match)
     return found
 
 
@@ -117,9 +165,10 @@ def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
 
     async def move(client: AsyncClient) -> AsyncIterator[Entry | str]:
         moves = await _plan_targets(client, client, stored)
-        copy_and_move.check_moves(moves)
-        for source, target in moves:
-            yield await _rename_or_copy(client, "rename", source, target, no_replace=no_replace)
+        copy_and_move.check_moves([(match.path, target) for match, target in moves])
+        changes = [(match, _plan_change(client, "rename", match, target, no_replace)) for match, target in moves]
+        async for done in _apply_to_matches(client, changes):
+            yield done
 
     _apply_and_print_changes(move, "moved to")
 
@@ -153,17 +202,24 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
     async def copy_to_other_cluster(client: AsyncClient) -> AsyncIterator[Entry]:
         async with type(client)(**connection.client_kwargs_for(target_cluster)) as other:
             copies = await _plan_copies(client, other, stored, recursive=recursive, no_replace=no_replace)
-            plan = [(one.source, one.target) for one in copies]
+            plan = [(one.source.path, one.target) for one in copies]
             async for entry in copy_between_clusters(client, other, plan, replace=not no_replace):
                 yield entry
 
+    async def merge(client: AsyncClient, one: _PlannedCopy) -> Entry | str:
+        await copy_and_move.merge(client, one.steps, replace_files=not no_replace)
+        return await _entry_or_path(client, one.target)
+
     async def copy(client: AsyncClient) -> AsyncIterator[Entry | str]:
+        changes: list[tuple[Match, _Change]] = []
         for one in await _plan_copies(client, client, stored, recursive=recursive, no_replace=no_replace):
             if [step.target for step in one.steps] == [one.target]:
-                yield await _rename_or_copy(client, "copy", one.source, one.target, no_replace=no_replace)
+                change = _plan_change(client, "copy", one.source, one.target, no_replace)
             else:
-                await copy_and_move.merge(client, one.steps, replace_files=not no_replace)
-                yield await _entry_or_path(client, one.target)
+                change = Change(one.source.path, partial(merge, client, one), None, None)
+            changes.append((one.source, change))
+        async for done in _apply_to_matches(client, changes):
+            yield done
 
     _apply_and_print_changes(copy if selection.is_selected(target_cluster) else copy_to_other_cluster, "created")
 
@@ -210,28 +266,31 @@ def compose(
 
 async def _plan_targets(
     client: AsyncClient, destination: AsyncClient, arguments: list[str], *, contents: bool = False
-) -> list[tuple[str, str]]:
+) -> list[tuple[Match, str]]:
     """Return the (source, target) pairs for ``mv`` or ``cp``. With ``contents``, ``dir/.`` means the entries of dir."""
     if len(arguments) < 2:
         raise InvalidRequest("two paths are required: SRC and DST")
     sources, target = targets.split_sources_and_target(arguments, "")
-    sources = await store_paths.expand_globs(client, sources)
+    matches = await store_paths.expand_globs(client, sources)
+    sources = [match.path for match in matches]
     into = targets.target_must_be_directory(sources, target) or await is_store_directory(destination, target)
     plan = []
-    for source in sources:
+    for source, entry in matches:
         if contents and (directory := targets.directory_of_slash_dot(source)) is not None:
             if not await is_store_directory(client, directory):
                 await client.stat(directory)  # raises NotFound
                 raise NotADirectory(f"{directory} is not a directory")
-            plan.append((paths.normalize(directory), paths.normalize(target)))
+            plan.append((Match(paths.normalize(directory), None), paths.normalize(target)))
         else:
             await _reject_file_with_slash(client, source)
-            plan.append((paths.normalize(source), targets.resolve_store_target(source, target, into=into)))
+            plan.append(
+                (Match(paths.normalize(source), entry), targets.resolve_store_target(source, target, into=into))
+            )
     return plan
 
 
 class _PlannedCopy(NamedTuple):
-    source: str
+    source: Match
     target: str
     steps: list[copy_and_move.Step]
 
@@ -242,13 +301,33 @@ async def _plan_copies(
     """Return the copies that ``cp`` makes. Their conflicts are found before the first one is made."""
     copies = []
     for source, target in await _plan_targets(client, destination, arguments, contents=True):
-        entry = await client.stat(source)
+        entry = source.entry or await client.stat(source.path)
         if entry.type == "directory" and not recursive:
-            raise IsADirectory(f"{source} is a directory")
+            raise IsADirectory(f"{source.path} is a directory")
         steps = await copy_and_move.plan_copy(client, destination, entry, target, replace_files=not no_replace)
         copies.append(_PlannedCopy(source, target, steps))
     copy_and_move.check_copies([step for one in copies for step in one.steps])
     return copies
+
+
+def _plan_change(
+    client: AsyncClient, call: copy_and_move.Call, source: Match, target: str, no_replace: bool
+) -> _Change:
+    add = None
+    if source.listed_file and not output.is_json_mode():  # that prints entries, which a transaction does not report
+        add = copy_and_move.file_change(call, source.path, target, replace=not no_replace)
+    alone = partial(_rename_or_copy, client, call, source.path, target, no_replace=no_replace)
+    return Change(source.path, alone, add, target)
+
+
+async def _apply_to_matches(client: AsyncClient, changes: list[tuple[Match, _Change]]) -> AsyncIterator[Entry | str]:
+    """Yield what was changed. The error of a path that was given by name ends the command, but after that of a
+    pattern's match, the others are still processed."""
+    with reporting_deferred_errors() as deferred:
+        tolerant = [change if match.entry is None else deferred.guard(change) for match, change in changes]
+        async for done in apply_in_order(client, tolerant):
+            if done is not None:
+                yield done
 
 
 async def _rename_or_copy(

@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 import sys
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Annotated, Any, Literal
@@ -33,11 +34,17 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
 lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api import batched_reads
 lazy from raftfs.client.api.omissions import Omissions
-lazy from raftfs.client.api.transfer import for_each, is_local_file_error
+lazy from raftfs.client.api.transfer import find_regular_files, for_each, is_local_file_error, split_by_size
 lazy from raftfs.client.copy_and_move import reject_shared_targets
-lazy from raftfs.client.local.files import descriptor_for_path
+lazy from raftfs.client.export_pages import TreeEntry
+lazy from raftfs.client.http.encoding import read_query_params
+lazy from raftfs.client.local.files import descriptor_for_path, write_all
+lazy from raftfs.client.progress import Tally
+lazy from raftfs.client.threads import to_thread
 lazy from raftfs.models import Entry
+lazy from raftfs.models.transactions import OperationResult
 
 Ack = Literal["quorum", "all"]
 AckOption = Annotated[
@@ -164,11 +171,32 @@ class _PutCommand:
                     raise
                 self.skipped.add(upload.source, error)
 
-        await for_each([upload for upload in plan if not upload.is_directory], send, self.jobs)
+        files = [upload for upload in plan if not upload.is_directory]
+        results |= await self._send_in_batches(client, files)
+        await for_each([upload for upload in files if upload not in results], send, self.jobs)
         for upload in plan:
             if upload.is_directory:  # one tree at a time, because each already uploads ``jobs`` files in parallel
                 await send(upload)
         return [results[upload] for upload in plan if upload in results]
+
+    async def _send_in_batches(
+        self, client: AsyncClient, uploads: list[targets.PlannedUpload]
+    ) -> dict[targets.PlannedUpload, dict[str, Any]]:
+        """Upload the small files, and return their results. --json prints entries, which a batch does not report."""
+        if len(uploads) < 2 or self.options or self.ack != "quorum" or output.is_json_mode():
+            return {}
+        by_target = {upload.target: upload for upload in uploads}
+        files = await to_thread(find_regular_files, {upload.target: upload.source for upload in uploads})
+        batched, _ = split_by_size(files)
+        tally = Tally(self.meter.add_transfer(), sum(size for _, _, size in batched), len(batched))
+        results = {}
+
+        async def record(path: str, result: OperationResult) -> None:
+            results[by_target[path]] = {"path": path, "size": result.size}
+
+        await client._send_small_files(batched, tally, self.jobs, record)
+        tally.drop_unfinished()
+        return results
 
     async def _send(self, client: AsyncClient, upload: targets.PlannedUpload) -> dict[str, Any]:
         report = self.meter.add_transfer()
@@ -269,10 +297,14 @@ def get(
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
         options = connection.read_option_kwargs()
-        found = await store_paths.expand_globs(client, sources, **options)
+        matches = await store_paths.expand_globs(client, sources, **options)
+        found = [match.path for match in matches]
         into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or destination.is_dir()
         for_file = connection.file_option_kwargs()
-        entries = [await _stat_source(client, targets.directory_of_slash_dot(one) or one, for_file) for one in found]
+        entries = [
+            entry or await _stat_source(client, targets.directory_of_slash_dot(path) or path, for_file)
+            for path, entry in matches
+        ]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
@@ -289,7 +321,12 @@ def get(
         fetched = []
         with client._new_holds() as holds:
             holds.add_all([entry.path for entry, _ in plan], options.get("revision"))
+            places = {entry.path: local for entry, local in plan}
+            saved = await _download_in_batches(client, matches, places, jobs, meter)
             for entry, local in plan:
+                if entry.path in saved:
+                    fetched.append({"path": entry.path, "local": str(local), "type": "file", "size": saved[entry.path]})
+                    continue
                 with omissions.if_download_fails(entry.path) if len(found) > 1 else contextlib.nullcontext():
                     fetched.append(await _download_file_or_tree(client, entry, local, for_file, jobs, meter, omissions))
         return fetched
@@ -298,6 +335,36 @@ def get(
         with open_progress_meter("fetched", quiet=quiet) as meter:
             fetched = connection.run_with_client(fetch)
         _print_transfer_summary(fetched, meter, quiet)
+
+
+async def _download_in_batches(
+    client: AsyncClient, matches: list[store_paths.Match], places: dict[str, Path], jobs: int, meter: ProgressMeter
+) -> dict[str, int]:
+    """Download the small files among the matches of patterns, and return their sizes."""
+    listed = {path: size for path, size in _sizes_of_listed_files(matches).items() if path in places}
+    sizes = {path: listed[path] for batch in batched_reads.plan_reads(listed) for path in batch}
+    if len(sizes) < 2:
+        return {}
+    try:
+        for directory in {places[path].parent for path in sizes}:
+            stored_links.reject_created_links(directory)
+            durability.make_directories(directory)
+    except OSError:  # the single downloads report it
+        return {}
+    tally = Tally(meter.add_transfer(), sum(sizes.values()), len(sizes))
+    saved = await client._fetch_small_files(sizes, places.__getitem__, tally, jobs, _batch_query())
+    tally.drop_unfinished()
+    return saved
+
+
+def _sizes_of_listed_files(matches: Iterable[store_paths.Match]) -> dict[str, int]:
+    return {match.path: match.listed_file.size for match in matches if match.listed_file}
+
+
+def _batch_query() -> dict[str, str]:
+    options = connection.read_option_kwargs()
+    consistency = options.get("consistency", "linearizable")
+    return read_query_params(consistency, options.get("max_staleness"), options.get("revision"))
 
 
 async def _reject_shared_local_targets(
@@ -368,11 +435,19 @@ def _download_to_stdout(sources: list[str], quiet: bool) -> None:
         options = connection.read_option_kwargs()
         found = await store_paths.expand_globs(client, sources, **options)
         with client._new_holds() as holds:
-            holds.add_all(found, options.get("revision"))
-            for source in found:
-                await client.get(
-                    source, sys.stdout.buffer, progress=meter.add_transfer(), **connection.file_option_kwargs()
-                )
+            holds.add_all([match.path for match in found], options.get("revision"))
+            batches = batched_reads.plan_reads(_sizes_of_listed_files(found))
+            batch_starting_at = {batch[0]: batch for batch in batches}
+            small: dict[str, TreeEntry] = {}
+            for source, _ in found:
+                if source in batch_starting_at:
+                    small = await batched_reads.read_small_files(client, batch_starting_at[source], _batch_query())
+                if source in small:
+                    await to_thread(write_all, sys.stdout.buffer, [small[source].data or b""])
+                else:
+                    await client.get(
+                        source, sys.stdout.buffer, progress=meter.add_transfer(), **connection.file_option_kwargs()
+                    )
 
     with output.exit_on_broken_pipe(), open_progress_meter("fetched", quiet=quiet, to_stdout=True) as meter:
         connection.run_with_client(fetch)

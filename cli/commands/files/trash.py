@@ -1,6 +1,5 @@
 """``raftfs trash``: list, restore and permanently delete the deleted files that the history still has."""
 
-from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Annotated
@@ -10,17 +9,18 @@ import typer
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import plural
-from raftfs.errors import ObjectLocked, PreconditionFailed
+from raftfs.errors import AlreadyExists, InvalidRequest, NotFound, ObjectLocked, PreconditionFailed
 from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.revisions import AtOption
+from raftfs_cli.commands.files import history, trash_restore
 from raftfs_cli.commands.files.deleted import print_deleted_entries
-from raftfs_cli.commands.files.history import undelete
 from raftfs_cli.commands.files.listing import HumanSizes
+from raftfs_cli.commands.files.transfer import is_store_directory
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.listing import iter_pages
 lazy from raftfs.client.api.transfer import for_each
-lazy from raftfs.models import Version
 
 app = typer.Typer(help="List, restore and permanently delete deleted files.")
 
@@ -41,7 +41,57 @@ def list_deleted(
     print_deleted_entries(path, glob, human=human, null=null)
 
 
-app.command("restore")(undelete)
+@app.command()
+@connection.with_client_options
+def restore(
+    path: Annotated[str, store_paths.path_argument(help="A file, a directory or a pattern.")],
+    target: history.RestoreTarget = None,
+    revision: history.RestoreRevision = None,
+    at: AtOption = None,
+    replace: history.Replace = False,
+) -> None:
+    """Restore deleted files and directories.
+
+    No data is copied, so this is fast even for large files. Missing parent directories are created. A directory that
+    was deleted file by file, as by S3 clients or `rm -r`, is restored as it was before that began.
+
+    A pattern such as '/logs/*.txt' restores all deleted matches, and a directory that exists gets back all that
+    `raftfs trash list` shows for it. Both leave out the paths that are in use again, and take no DST or option.
+    """
+    output.set_command_name("undelete")  # selects the hints for errors
+    has_options = (target, revision, at, replace) != (None, None, None, False)
+    done = trash_restore.Restored()
+
+    async def select(client: AsyncClient) -> trash_restore.Deletions:
+        if await trash_restore.is_pattern(client, path):
+            if has_options:
+                raise InvalidRequest(f"{path} is a pattern, which takes no DST, --revision, --at or --replace")
+            if found := await trash_restore.find_matches(client, path):
+                return found
+            raise NotFound(f"no deleted files match {path}")
+        # An unset shell variable must not select all files.
+        if path and not has_options and await is_store_directory(client, path):
+            return await trash_restore.find_below(client, path)
+        return {}
+
+    selected = connection.run_with_client(select)
+    if not selected:
+        history.undelete(path=path, target=target, revision=revision, at=at, replace=replace)
+        return
+    try:
+        connection.run_with_client(partial(trash_restore.restore_all, selected=selected, done=done))
+    finally:
+        done.entries.sort(key=lambda entry: entry.path)
+        done.in_use.sort()
+        if done.entries:
+            output.result(vars(done), *(f"restored {entry.path}" for entry in done.entries))
+    if not done.in_use:
+        return
+    in_use = f"{plural(len(done.in_use), 'path')} in use again, such as {done.in_use[0]}"
+    if not done.entries:
+        raise AlreadyExists(f"nothing was restored: the trash has only {in_use}", outcome="not_applied")
+    if not output.is_json_mode():
+        output.say(f"not restoring {in_use}")
 
 
 @dataclass
@@ -100,7 +150,7 @@ def empty(
 async def _find_deleted_files(top: str, client: AsyncClient) -> dict[str, StoreRevision]:
     """Return the path of each deleted file, also in deleted directories, with the revision of its last deletion."""
     found: dict[str, StoreRevision] = {}
-    async for deleted in _iter_trash(client, top):
+    async for deleted in await client.trash.list(top, limit=limits.PAGE_ENTRIES_MAX):
         assert deleted.until is not None, "it was deleted"
         if deleted.type != "directory":
             found.setdefault(deleted.path, deleted.until)
@@ -122,17 +172,6 @@ async def _find_paths_in_use(deleted: list[str], client: AsyncClient) -> list[st
 
     await for_each(deleted, check, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     return sorted(in_use)
-
-
-async def _iter_trash(client: AsyncClient, top: str) -> AsyncIterator[Version]:
-    before = None
-    while True:
-        page = await client.trash.list(top, limit=limits.PAGE_ENTRIES_MAX, before=before)
-        for deleted in page.versions:
-            yield deleted
-        before = page.next
-        if before is None:
-            return
 
 
 async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClient) -> _Outcome:

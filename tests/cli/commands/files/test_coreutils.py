@@ -1,7 +1,7 @@
 """Runs random ``cp``, ``mv`` and ``rm`` commands through ``raftfs``, and locally through bash and GNU coreutils.
 
 No content may vanish from the store that coreutils keeps, and if both succeed, their trees must be equal. Each step
-starts from the store's tree, because raftfs creates missing parents and stops at the first error.
+starts from the store's tree, because raftfs creates missing parents and stops at the first failed argument.
 """
 
 import itertools
