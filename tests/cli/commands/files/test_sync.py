@@ -175,7 +175,7 @@ def test_invalid_sync_arguments_change_nothing(raftfs: Raftfs, photos: Path, hom
     (home / "ansi").write_bytes("größe".encode("cp1252"))
     for words, reason in (
         (["--exclude-from=gitignore"], "gitignore, line 2: '!keep.log' is a .gitignore-style negation"),
-        (["--exclude-from=ansi"], "save it as UTF-8"),
+        (["--exclude-from=ansi"], "save the file as UTF-8"),
         (["--exclude-from=missing"], "missing: No such file"),
         (["--both", "--max-delete=200"], "not a percentage"),
         (["--max-delete=10"], "requires --delete or --both"),
