@@ -158,8 +158,9 @@ def test_actions_apply_to_a_multiple_selection(browser: Browser, cluster: LocalC
     browser.drag(browser.find(f"{ROW} .size", "1 B"), browser.find(f"{ROW}.directory .name"))
     wait_until("what was dragged", lambda: stored_names("/several/box") == ["a.txt", "old.txt"])
     browser.find(".notice", "Moved")
+    browser.wait_gone(NAME, "a.txt")
     browser.press(Keys.CONTROL + "z")
-    browser.find(NAME, "a.txt").send_keys(Keys.CONTROL + "a")
+    browser.wait("Ctrl+A in the row", lambda: browser.find(NAME, "a.txt").send_keys(Keys.CONTROL + "a") is None)
     browser.find("#selected", "5 selected")
     browser.click("#selection button", "Download")
     with zipfile.ZipFile(io.BytesIO(browser.take_download())) as archive:
