@@ -28,6 +28,8 @@ class Version(Entry):
     - ``ended_ms``: when the file was replaced or deleted.
     - ``removed``: true if the file was deleted rather than replaced.
     - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
+    - ``moved_from``: its path before that rename, which has the earlier versions. It is reported only in the history
+      of a single path, to a caller who may read that history, and while the rename's event is retained.
     - ``ended_by``: who replaced, moved or deleted it.
     - ``is_kept``: true if a history policy keeps it beyond the cluster's history.
     - ``is_hidden``: true if S3 does not list it: it had the ID "null" and was replaced or deleted, or it belongs to a
@@ -42,6 +44,7 @@ class Version(Entry):
     removed: bool
     at: StoreRevision
     moved_by: Author | None = None
+    moved_from: str | None = None
     ended_by: Author | None = None
     is_kept: bool = False
     is_hidden: bool = False
@@ -154,6 +157,8 @@ class UndeleteRequest(_Request):
       into that directory and keeps its name.
     - ``as_removed``: without ``revision``, a directory that was deleted entry by entry is restored with those entries.
       True restores it as it was at its own removal, which is empty.
+    - ``if_removed_by``: fail with ``precondition_failed`` if an entry has left the path after this revision. Without
+      ``revision``, it ensures that the most recent deletion is the one that you know.
     """
 
     source: str = Field(alias="from")
@@ -162,6 +167,7 @@ class UndeleteRequest(_Request):
     replace: bool = False
     parents: bool = False
     as_removed: bool | None = None
+    if_removed_by: _StoreRevision | None = None
 
 
 class ForgetRequest(_Request):

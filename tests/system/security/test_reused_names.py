@@ -154,3 +154,25 @@ async def test_owner_keeps_the_past_of_its_subdirectories(site: Site) -> None:
         assert await fs.read(f"{HOME}/d/f") == b"first"
         with pytest.raises(errors.NotFound):
             await fs.read(f"{HOME}/f", at=site.old)
+
+
+async def test_origin_of_a_move_is_named_only_to_those_who_have_its_history(tmp_path: Path) -> None:
+    async with (
+        InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
+        AsyncClient(cluster.urls, token=ROOT) as root,
+    ):
+        await root.mkdir("/shared")
+        await root.write(f"{HOME}/secret-name", b"x", parents=True)
+        owner = await root.admin.tokens.create("owner", ["reader:/shared", f"reader:{HOME}"])
+        await root.rename(f"{HOME}/secret-name", "/shared/f")
+
+        async def origin_for(token: str) -> str | None:
+            async with AsyncClient(cluster.urls, token=token) as fs:
+                return (await fs.history.list("/shared/f")).versions[0].moved_from
+
+        assert await origin_for(owner) == f"{HOME}/secret-name"
+        assert await origin_for(await root.admin.tokens.create("outsider", ["reader:/shared"])) is None
+        await root.remove(HOME, recursive=True)
+        await root.mkdir(HOME)
+        newcomer = await root.admin.tokens.create("newcomer", ["reader:/shared", f"reader:{HOME}"])
+        assert await origin_for(newcomer) is None

@@ -45,7 +45,7 @@ from raftfs.server.api.protocol.parameters import (
     int_schema,
 )
 from raftfs.server.service import required_actions
-from raftfs.server.service.authorization import visible_snapshots
+from raftfs.server.service.authorization import has_role, visible_snapshots
 from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.proposals import request_fingerprint
@@ -53,6 +53,7 @@ from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.queries.move_origins import find_origin
 from raftfs.server.state.queries.path_history import EntryFilter
 from raftfs.server.state.reads.entries import with_unambiguous_revision
 from raftfs.server.state.reads.history import (
@@ -109,16 +110,8 @@ class HistoryRoutes(RouteGroup):
         path, query, limit = normalize(request.path), request.query, request.query.get("limit")
         before, prefix, after = query.get("before"), query.get("prefix") or "", query.get("after") or ""
         recursive, removed = query.get("recursive"), query.get("removed")
-        if removed and (prefix or (after if recursive else before is not None)):
-            raise InvalidRequest(
-                "query parameter 'removed' can be combined only with 'limit' and 'after', or with 'recursive', "
-                "'limit' and 'before'"
-            )
-        if (prefix or after) and not (recursive or removed):
-            raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
         version_id = query.get("version_id")
-        if version_id is not None and (recursive or removed or before is not None):
-            raise InvalidRequest("query parameter 'version_id' cannot be combined with recursive, removed or before")
+        _check_history_query(before, prefix, after, version_id, recursive=recursive, removed=removed)
         needed = "list-versions" if version_id is None else required_actions.FIND_VERSION
 
         def read_page(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
@@ -147,6 +140,7 @@ class HistoryRoutes(RouteGroup):
 
         locks, authors = list[ObjectLock | None](), VisibleAuthors()
         notices: dict[str, object] = {}
+        origins: dict[int, str] = {}
 
         def read_with_details(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = read_page(reader)
@@ -156,6 +150,8 @@ class HistoryRoutes(RouteGroup):
                 reader.run_query(fill_version_ids, page[0], page[1])
             if removed or not recursive:  # people pass these revisions to other commands
                 page[0][:] = [reader.run_query(with_unambiguous_revision, one) for one in page[0]]
+            if not (removed or recursive or version_id):
+                origins.update(_find_visible_origins(reader, page[0]))
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
             authors.load(reader, revisions + [one.revision for one in page[1]])
             locks[:] = [self.service.files.object_lock(reader, one.stat) for one in page[0]]
@@ -171,6 +167,9 @@ class HistoryRoutes(RouteGroup):
             removals = [_removal_json(one, authors) for one in ends]
             rest = {"next": next_before, "revision": info.revision, "after": after_key}
             versions = [_version_json(one, lock, authors) for one, lock in zip(found, locks, strict=True)]
+            for version in versions:
+                if version["since"] in origins:
+                    version["moved_from"] = origins[version["since"]]
             return json_read_response({"versions": versions, **rest, "removals": removals, **notices}, info)
 
         return await to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
@@ -333,6 +332,31 @@ def _is_number_or_relative_time(name: str) -> bool:
     if REVISION_AS_TEXT.fullmatch(name):
         return True
     return parse_relative_time(name, _ANY_TIME) is not None
+
+
+def _check_history_query(
+    before: int | None, prefix: str, after: str, version_id: str | None, *, recursive: bool, removed: bool
+) -> None:
+    if removed and (prefix or (after if recursive else before is not None)):
+        raise InvalidRequest(
+            "query parameter 'removed' can be combined only with 'limit' and 'after', or with 'recursive', "
+            "'limit' and 'before'"
+        )
+    if (prefix or after) and not (recursive or removed):
+        raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
+    if version_id is not None and (recursive or removed or before is not None):
+        raise InvalidRequest("query parameter 'version_id' cannot be combined with recursive, removed or before")
+
+
+def _find_visible_origins(reader: Reader, versions: list[PastVersion]) -> dict[int, str]:
+    """Return the previous path of each version that was moved to its path, by the version's ``since``."""
+    past = VisiblePast(reader, "list-versions")
+    origins = {}
+    for version in versions:
+        origin = reader.run_query(find_origin, version)
+        if origin and has_role("list-versions", origin.path) and past.includes_revision(origin.path, origin.revision):
+            origins[version.since] = origin.path
+    return origins
 
 
 def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAuthors) -> dict[str, Any]:

@@ -42,13 +42,15 @@ class SetHistoryPolicy(BaseCommand, frozen=True, tag="SetHistoryPolicy"):
 @declare(Weight.HEAVY, Space.FREE, Changes.DATA, Standby.PROTECTS_TREE, since=1)
 class Undelete(BaseCommand, frozen=True, tag="Undelete"):
     """Restore the file or directory that was at ``path`` at ``revision`` (None: the one most recently deleted there) to
-    ``target`` (None: ``path``). ``replace`` and ``parents`` are as in Rename."""
+    ``target`` (None: ``path``). ``replace`` and ``parents`` are as in Rename. ``if_removed_by``: no entry must have
+    left ``path`` after this revision."""
 
     path: str
     revision: int | None = None
     target: str | None = None
     replace: bool = False
     parents: bool = False
+    if_removed_by: Annotated[int | None, Added(11)] = None
 
     def changed_paths(self) -> tuple[str, ...]:
         return (self.target or self.path,)

@@ -83,6 +83,8 @@ class Undeleter:
         return found if bucket is None else with_configuration_of(bucket, found, self._meta.format)
 
     def _restore(self, context: CommandContext, command: Undelete, target: str) -> Result:
+        if command.if_removed_by is not None:
+            self._require_removed_by(context, command.path, command.if_removed_by)
         if command.revision is None:
             revision = self._last_revision_before_removal(context, command.path)
         else:
@@ -116,6 +118,10 @@ class Undeleter:
         if settings is not None:
             apply_settings(self._tree, settings)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _require_removed_by(self, context: CommandContext, path: str, revision: int) -> None:
+        if self._last_revision_before_removal(context, path) >= revision:
+            raise Rejected(Code.PRECONDITION_FAILED, f"{path} was deleted, moved or replaced after revision {revision}")
 
     def _find_settings_to_keep(
         self, context: CommandContext, source: str, revision: int, target: ResolvedPath, *, is_copy: bool

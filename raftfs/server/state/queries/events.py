@@ -197,6 +197,16 @@ def _with_author(event: Event, author: Author | None) -> Event:
     return event._replace(changes=[msgspec.structs.replace(change, author=author) for change in event.changes])
 
 
+def find_stored_event(db: sqlite3.Connection, revision: int) -> Event | None:
+    """Return the event of the command that used ``revision``, if it is retained."""
+    query = "SELECT revision, since, time_ms, changes FROM event WHERE revision >= ? ORDER BY revision LIMIT 1"
+    row = db.execute(query, (revision,)).fetchone()
+    if row is None:
+        return None
+    last, since, time_ms, changes = row
+    return Event(last, since, time_ms, _decode(changes)) if since < revision else None
+
+
 def iter_stored_events(db: sqlite3.Connection) -> Iterator[Event]:
     with closing(db.execute("SELECT revision, since, time_ms, changes FROM event ORDER BY revision")) as rows:
         for revision, since, time_ms, changes in rows:

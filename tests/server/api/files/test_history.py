@@ -29,6 +29,35 @@ async def test_old_version_can_be_listed_read_and_restored(api: ApiDriver) -> No
     assert await api("GET", "files/d/f") == await api("GET", "files/new/f") == (200, b"one")
 
 
+async def test_conditional_undelete_does_not_select_a_later_deletion(api: ApiDriver) -> None:
+    for text in (b"mine", b"theirs"):
+        await api("PUT", "files/d/f?parents", text)
+        await api("DELETE", "files/d/f")
+        await api("DELETE", "dirs/d")
+    later, earlier = [one["until"] for one in (await api("GET", "history/d"))[1]["versions"]]
+    for as_removed in (True, False):
+        body = {"from": "/d", "if_removed_by": earlier, "as_removed": as_removed}
+        assert (await api("POST", "undelete", body))[1]["code"] == "precondition_failed"
+    assert (await api("POST", "undelete", {"from": "/d", "if_removed_by": later}))[0] == 201
+    assert await api("GET", "files/d/f") == (200, b"theirs")
+
+
+async def test_history_names_the_path_before_a_move(api: ApiDriver) -> None:
+    async def origins(path: str) -> list[str | None]:
+        return [one.get("moved_from") for one in (await api("GET", f"history/{path}"))[1]["versions"]]
+
+    await api("PUT", "files/a/f?parents", b"one")
+    await api("POST", "rename", {"from": "/a", "to": "/b"})
+    moves = [{"op": "rename", "from": "/b/f", "to": "/b/g"}, {"op": "rename", "from": "/b", "to": "/c"}]
+    await api("POST", "transactions", {"do": moves})
+    await api("PUT", "files/c/g", b"two")
+    assert await origins("c/g") == [None, "/b/f"]
+    assert await origins("b/f") == ["/a/f"]
+    await api("DELETE", "files/c/g")
+    await api("POST", "undelete", {"from": "/c/g"})
+    assert await origins("c/g") == [None, None, "/b/f"]
+
+
 async def test_directory_can_be_listed_at_a_past_time_and_shows_deleted_entries(api: ApiDriver) -> None:
     for name in ("a", "b"):
         await api("PUT", f"files/d/{name}?parents", name.encode())

@@ -395,7 +395,9 @@ class Comparison(RuleBasedStateMachine):
         revision = back % self.model.revision
         if len(self.model.history[revision]) > 1:
             path = self.pick(sorted_paths(self.model.history[revision])[1:], number)
-            self.apply_command(Undelete(path, None if back % 3 else revision, to, replace=True, parents=True))
+            at = None if back % 3 else revision
+            removed_by = revision + 2 if back % 5 == 4 else None
+            self.apply_command(Undelete(path, at, to, replace=True, parents=True, if_removed_by=removed_by))
 
     @rule(number=picks, back=picks, count=st.integers(1, 4))
     def forget(self, number: int, back: int, count: int) -> None:

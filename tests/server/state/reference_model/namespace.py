@@ -589,6 +589,8 @@ class Model:
         source, target = split(command.path), split(path_of_target)
         if not source or not target:
             raise ModelRejection(Code.INVALID)
+        if command.if_removed_by is not None and self.last_revision_of(source) >= command.if_removed_by:
+            raise ModelRejection(Code.PRECONDITION_FAILED)
         if (command.revision or 0) > self.revision:
             raise ModelRejection(Code.INVALID)
         revision = self.last_revision_of(source) if command.revision is None else self.shown_revision(command.revision)
