@@ -249,6 +249,7 @@ STAGES = {
         "server/dashboard/test_lifecycle.py",
         "server/dashboard/test_operations.py",
         "server/dashboard/test_share_links.py",
+        "server/dashboard/test_undo.py",
         "server/dashboard/test_uploads.py",
         "server/dashboard/test_users.py",
         "server/dashboard/test_viewer.py",

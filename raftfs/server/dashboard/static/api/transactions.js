@@ -13,7 +13,7 @@ export function outermost(entries) {
 }
 
 /** Split operations into batches that each fit into one transaction. */
-function splitIntoBatches(operations) {
+export function splitIntoBatches(operations) {
   const found = [[]];
   let size = 0;
   for (const operation of operations) {
@@ -25,26 +25,19 @@ function splitIntoBatches(operations) {
   return found;
 }
 
-/** Split a transaction's error into the `index` of the failed operation, if it names one, and the `reason`. */
+/** Split a transaction's error into the `index` of the failed condition or operation, if it names one, and the `reason`. */
 export function parseFailure({message}) {
-  const match = /^do\[(\d+)\]: (.*)$/s.exec(message);
+  const match = /^(?:if|do)\[(\d+)\]: (.*)$/s.exec(message);
   return match ? {index: Number(match[1]), reason: match[2]} : {};
 }
 
-/** Apply all operations, calling `done(number applied so far, revision)` after each transaction. Throws ApiError. */
+/** Apply all operations, calling `done(its operations, revision)` after each transaction. Throws ApiError. */
 export async function transact(operations, done = () => {}) {
-  let number = 0;
   for (const batch of splitIntoBatches(operations)) {
     const {revision} = await postJson("v1/transactions", {do: batch}).catch(error => {
       error.message = parseFailure(error).reason ?? error.message;
       throw error;
     });
-    number += batch.length;
-    done(number, revision);
+    done(batch, revision);
   }
 }
-
-/** Return the operation that deletes a directory recursively, or a file if it is unchanged. */
-export const removeOperation = ({path, type, revision}) => type === "directory"
-  ? {op: "remove", path, type, recursive: true}
-  : {op: "remove", path, type, if_match: revision};

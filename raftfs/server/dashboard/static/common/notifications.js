@@ -2,7 +2,7 @@
 
 import {byId, icon, make} from "./dom.js";
 import {formatItemCount} from "./format.js";
-import {pushUndoStep, removeUndoStep} from "./undo.js";
+import {pushUndoStep, removeUndoStep, runUndoStep} from "./undo.js";
 
 const VISIBLE_MS = 7000;
 const VISIBLE_WITH_ACTION_MS = 20000;
@@ -16,7 +16,7 @@ export function notify(text, {action, undo, bad = false} = {}) {
   const notice = make("div", {class: bad ? "notice bad" : "notice"}, make("span", {}, text));
   const step = undo && (() => { close(); return undo(); });
   if (undo) pushUndoStep(step);
-  const offered = undo ? {label: "Undo", run: () => { if (removeUndoStep(step)) step(); }} : action;
+  const offered = undo ? {label: "Undo", run: () => runUndoStep(step)} : action;
   if (offered) notice.append(make("button", {onclick() { close(); offered.run(); }}, offered.label));
   notice.append(make("button", {class: "quiet", "aria-label": "Close", onclick: close}, icon("close")));
   (Array.from(document.querySelectorAll("dialog[open] > .notices")).at(-1) ?? byId("notices")).append(notice);

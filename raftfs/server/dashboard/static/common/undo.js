@@ -1,6 +1,7 @@
 // The page's undo stack.
 
 const steps = [];
+let running = Promise.resolve();
 
 export const pushUndoStep = step => steps.push(step);
 
@@ -11,4 +12,9 @@ export function removeUndoStep(step) {
   return index >= 0;
 }
 
-export const undoLast = () => steps.pop()?.();
+/** Run a step once, after those that are still running: it may depend on their results. */
+export function runUndoStep(step) {
+  if (removeUndoStep(step)) running = running.then(step).catch(reportError);
+}
+
+export const undoLast = () => runUndoStep(steps.at(-1));

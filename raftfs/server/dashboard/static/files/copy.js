@@ -3,30 +3,35 @@
 import {postJson} from "../api/client.js";
 import {askChoice} from "../common/choice_dialog.js";
 import {formatItemCount} from "../common/format.js";
-import {notifyDone, tryOrNotify} from "../common/notifications.js";
+import {notifyDone} from "../common/notifications.js";
 import {join, parent, pathWithSuffix} from "../api/paths.js";
-import {restore} from "../history/restore.js";
-import {mayDeleteDirectory} from "../history/restore_conflicts.js";
-import {outermost, removeOperation, transact} from "../api/transactions.js";
+import {creationStep, replacementStep, undoOf} from "../history/undo_steps.js";
+import {outermost} from "../api/transactions.js";
 
 const CONCURRENCY = 4;
 
-/** Return the copy's entry, or null if the path is taken. */
-const copyIfAbsent = (entry, to) => postJson("v1/copy", {from: entry.path, to}).catch(error => {
-  if (error.code === "already_exists") return null;
-  throw error;
-});
+/** Return the step that undoes the copy, or null if the path is taken. */
+async function copyIfAbsent(entry, to) {
+  try {
+    return creationStep(to, (await postJson("v1/copy", {from: entry.path, to})).revision);
+  } catch (error) {
+    if (error.code === "already_exists") return null;
+    throw error;
+  }
+}
 
-/** Copy a file over another. Without the condition, a directory that took its place could replace a whole tree. */
+/** Copy a file over another. Without the conditions, a directory that took its place could replace a whole tree, and
+ *  the undo could find no earlier file. */
 async function replaceFile(from, to) {
-  const {results} = await postJson("v1/transactions", {if: [{path: from, type: "file"}], do: [{op: "copy", from, to, replace: true}]});
-  return {...results[0], path: to};
+  const conditions = [from, to].map(path => ({path, type: "file"}));
+  const {revision} = await postJson("v1/transactions", {if: conditions, do: [{op: "copy", from, to, replace: true}]});
+  return replacementStep(to, revision);
 }
 
 async function copyUnderFreeName(entry, to) {
   for (let number = 1; ; number++) {
-    const copy = await copyIfAbsent(entry, pathWithSuffix(to, entry.type, "copy", number));
-    if (copy) return copy;
+    const step = await copyIfAbsent(entry, pathWithSuffix(to, entry.type, "copy", number));
+    if (step) return step;
   }
 }
 
@@ -49,30 +54,20 @@ function askAboutConflicts(conflicts, entries, directory) {
     [["both", "Keep both"], ...canReplace ? [["replace", "Replace"]] : [], ["", "Skip"]]);
 }
 
-async function undoCopies(created, replaced) {
-  for (const {path, type, revision} of replaced) await restore({path, type, at: revision - 1}, {known: [revision], isUndo: true});
-  await tryOrNotify("Could not undo the copy", async () => {
-    const toDelete = [];
-    for (const copy of created) if (copy.type === "file" || await mayDeleteDirectory(copy, [copy.revision], "copied")) toDelete.push(copy);
-    if (toDelete.length) await transact(toDelete.map(removeOperation));
-  });
-}
-
 /** Copy entries into a directory. A copy next to its original gets a new name. Throws ApiError. */
 export async function copyInto(selected, directory) {
-  const entries = outermost(selected), created = [], replaced = [], conflicts = [], targetOf = ({name}) => join(directory, name);
+  const entries = outermost(selected), steps = [], conflicts = [], targetOf = ({name}) => join(directory, name);
   try {
     await forEachEntry(entries, async entry => {
-      const copy = await (parent(entry.path) === directory ? copyUnderFreeName : copyIfAbsent)(entry, targetOf(entry));
-      if (copy) created.push(copy); else conflicts.push(entry);
+      const step = await (parent(entry.path) === directory ? copyUnderFreeName : copyIfAbsent)(entry, targetOf(entry));
+      if (step) steps.push(step); else conflicts.push(entry);
     });
     const choice = conflicts.length && await askAboutConflicts(conflicts, entries, directory);
     if (choice) await forEachEntry(conflicts, async entry => {
-      if (choice === "both") created.push(await copyUnderFreeName(entry, targetOf(entry)));
-      else replaced.push(await replaceFile(entry.path, targetOf(entry)));
+      if (choice === "both") steps.push(await copyUnderFreeName(entry, targetOf(entry)));
+      else steps.push(await replaceFile(entry.path, targetOf(entry)));
     });
   } finally {
-    const copies = [...created, ...replaced];
-    if (copies.length) notifyDone("Copied", `to ${copies[0].path}`, () => undoCopies(created, replaced), copies.length);
+    if (steps.length) notifyDone("Copied", `to ${steps[0].path}`, undoOf(steps), steps.length);
   }
 }

@@ -1,9 +1,10 @@
 // The button that creates a text file and opens it in the editor.
 
-import {encodePath, request} from "../api/client.js";
+import {transact} from "../api/transactions.js";
 import {historySettled} from "../common/dialogs.js";
 import {byId, icon, make} from "../common/dom.js";
 import {currentDirectory} from "./file_browser.js";
+import {statEntry} from "./listing.js";
 import {askName} from "../common/form_dialog.js";
 import {join} from "../api/paths.js";
 import {startEditing, openViewer} from "../viewer/viewer.js";
@@ -13,8 +14,8 @@ const TEXT_SUBTYPES = {csv: "csv", markdown: "markdown", md: "markdown", txt: "p
 /** Create an empty file and return its entry. Throws ApiError if the path exists. */
 async function createTextFile(path) {
   const type = TEXT_SUBTYPES[path.slice(path.lastIndexOf(".") + 1).toLowerCase()];
-  const headers = {"If-None-Match": "*", ...type && {"Content-Type": `text/${type}; charset=utf-8`}};
-  return (await request("PUT", `v1/files${encodePath(path)}`, {body: new Uint8Array(), headers})).json();
+  await transact([{op: "write", path, text: "", if_absent: true, content_type: type && `text/${type}; charset=utf-8`}]);
+  return statEntry(path);
 }
 
 const askNewTextFile = () => askName("New text file name", "Create", "notes.txt", async name => {

@@ -3,10 +3,12 @@
 import {encodePath, ApiError, getJson, request} from "../api/client.js";
 import {statEntry} from "../files/listing.js";
 import {tryOrNotify, notify, notifyDone} from "../common/notifications.js";
-import {baseName, isInside, join, pathWithSuffix} from "../api/paths.js";
+import {formatItemCount} from "../common/format.js";
+import {baseName, join, pathWithSuffix} from "../api/paths.js";
+import {applySteps, askAboutPaths} from "./guarded_steps.js";
 import {getRetained} from "./pruned_entries.js";
-import {mayDeleteDirectory, resolveRestoreConflict} from "./restore_conflicts.js";
-import {outermost, removeOperation, transact} from "../api/transactions.js";
+import {creationStepWithParents, replacementStep, undoOf} from "./undo_steps.js";
+import {outermost, transact} from "../api/transactions.js";
 
 const CONCURRENCY = 4;
 const DAY_S = 86400;
@@ -63,24 +65,11 @@ async function undeleteRetained(from, to, revision, missing) {
   return true;
 }
 
-/** Delete restored entries again. Ask before deleting a directory that has changed since. */
-async function undoRestore(entries) {
-  const toDelete = [];
-  for (const entry of outermost(entries)) {
-    if (entry.type === "directory") {
-      const inside = entries.filter(({path}) => isInside(path, entry.path));
-      const last = Math.max(...inside.map(({restoredAt}) => restoredAt));
-      if (!await mayDeleteDirectory(entry, last ? [last] : [], "restored")) continue;
-    }
-    toDelete.push(entry);
-  }
-  if (toDelete.length) await transact(toDelete.map(removeOperation));
-}
-
 /** Report restored entries. An undo (`isUndo`) cannot itself be undone, which would only delete them again. */
-function notifyRestored(entries, isUndo) {
-  const undo = () => tryOrNotify("Could not undo the restore", () => undoRestore(entries));
-  if (entries.length) notifyDone("Restored", entries[0].path, isUndo ? undefined : undo, entries.length);
+async function notifyRestored(entries, isUndo) {
+  const steps = [];
+  for (const {path, restoredAt} of isUndo ? [] : entries) steps.push(await creationStepWithParents(path, restoredAt));
+  if (entries.length) notifyDone("Restored", entries[0].path, isUndo ? undefined : undoOf(steps), entries.length);
 }
 
 async function restoreAsCopy(path, type, revision, isUndo) {
@@ -90,55 +79,70 @@ async function restoreAsCopy(path, type, revision, isUndo) {
   }
 }
 
-async function replaceWithUndo(path, revision, changed) {
-  const response = await undelete({from: path, revision, replace: true});
-  const since = Number(response.headers.get("Raftfs-Revision"));
-  const undo = () => tryOrNotify(`Could not restore ${path}`, async () => {
-    const {versions: [before]} = await getJson(`v1/history${encodePath(path)}?limit=1&before=${since}`);
-    if (before?.until !== since) throw new ApiError("the replaced version is no longer in the history");
-    await restore(before, {changed, known: [since], isUndo: true});
-  });
-  notify(`Replaced ${path}`, {undo});
-}
-
-/** Return true if a file can be replaced without confirmation, because its history retains the current version. */
-async function historyRetainsCurrent(path) {
+/** Return true if a file can be replaced without confirmation, because the history retains the current version. */
+async function historyRetainsFiles() {
   const {history_age_s, history_versions} = await getJson("v1/cluster/settings");
-  return history_versions > 0 && history_age_s >= DAY_S && (await statEntry(path)).type === "file";
+  return history_versions > 0 && history_age_s >= DAY_S;
 }
 
-/** Restore an entry as of revision `at`, or else the most recently deleted one. Return true on success. An existing
- *  entry is replaced only if the user confirms, or if it existed at the `known` revisions. `isVersion` means that the
- *  user chose among the versions of this path, so a file replaces the current one. */
-export async function restore({path, type, at}, {changed = () => {}, known = [], isUndo = false, isVersion = false} = {}) {
-  let choice = "";
-  const done = await tryOrNotify(`Could not restore ${path}`, async () => {
-    const found = await undeleteIfAbsent({from: path, revision: at});
-    if (found) {
-      choice = "free";
-      notifyRestored([found], isUndo);
-      return;
-    }
-    const isSafe = isVersion && type === "file" && await historyRetainsCurrent(path);
-    choice = isSafe ? "replace" : await resolveRestoreConflict(path, type, at === undefined ? known : [at, ...known]);
-    if (choice === "beside") await restoreAsCopy(path, type, at, isUndo);
-    if (choice === "replace") await replaceWithUndo(path, at, changed);
+/** Decide how to restore an entry of this type at a path that is taken: "replace", "beside" (keep both), or "". */
+async function chooseAtTakenPath(path, type, isVersion, {type: presentType, changed, more}) {
+  if (!changed.length) return "replace";
+  if (isVersion && type === "file" && presentType === "file" && await historyRetainsFiles()) return "replace";
+  const replace = presentType === type ? [["replace", "Replace"]] : []; // a file cannot replace a directory
+  const text = `Replacing it would delete or change ${more ? "more than " : ""}${formatItemCount(changed.length)}:`;
+  return askAboutPaths(`${path} already exists`, text, changed, [["beside", "Keep both"], ...replace, ["", "Cancel"]]);
+}
+
+/** Restore an entry whose path is taken. Return false if the user cancels that. */
+async function restoreAtTakenPath(path, type, at, {isUndo, isVersion}) {
+  let choice = "replace";
+  async function ask(differences) {
+    if (!differences) throw new ApiError("it was moved or deleted meanwhile; try again");
+    choice = await chooseAtTakenPath(path, type, isVersion, differences);
+    return choice === "replace";
+  }
+  const step = {path, since: at, operation: {op: "revert", path, revision: at}, ask};
+  await applySteps([step], (_, revision) => {
+    const before = type === "file" ? revision - 1 : step.compared ?? at; // a directory takes a revision for each file
+    notify(`Replaced ${path}`, {undo: undoOf([replacementStep(path, revision, before)])});
   });
-  changed();
-  return done && choice !== "";
+  if (choice === "beside") await restoreAsCopy(path, type, at, isUndo);
+  return choice !== "";
 }
 
-/** Restore an entry of the trash like `undeleteIfAbsent`. A revision would copy a directory that was deleted entry by
- *  entry, and leave the original in the trash, so the last deletion at a path is requested without one. */
-async function undeleteFromTrash({path, type, at, until}) {
-  const isLast = type === "directory" && at < until - 1 && await lastRevisionOf(path, until) === undefined;
-  if (!isLast) return undeleteIfAbsent({from: path, revision: at});
+/** Return the revision from which the last deleted entry at a path is restored. */
+async function findInTrash(path) {
+  const {versions} = await getJson(`v1/history${encodePath(path)}?removed&recursive`);
+  const found = versions.find(version => version.path === path);
+  if (!found) throw new ApiError("it exists, and the trash has no recent deletion of it");
+  return found.at;
+}
+
+/** Restore an entry as of revision `at`, or else the most recently deleted one. Return true on success. Data that is at
+ *  the path now is replaced only if the user confirms. `isVersion` means that the user chose among the versions of this
+ *  path, so a file replaces the current one. */
+export async function restore({path, type, at}, {isUndo = false, isVersion = false} = {}) {
+  let isRestored = false;
+  await tryOrNotify(`Could not restore ${path}`, async () => {
+    const found = await undeleteIfAbsent({from: path, revision: at});
+    if (found) await notifyRestored([found], isUndo);
+    isRestored = Boolean(found) || await restoreAtTakenPath(path, type, at ?? await findInTrash(path), {isUndo, isVersion});
+  });
+  return isRestored;
+}
+
+/** Restore a deleted entry like `undeleteIfAbsent`. If its deletion took several revisions, `at` would yield a copy and
+ *  leave the original in the trash, so the last deletion at the path is requested, provided that it is this one. After
+ *  an undo, a directory does not get back the entries that were deleted before it. */
+async function undeleteOriginal({path, type, at, until}, isUndo) {
   try {
-    return await undeleteIfAbsent({from: path});
+    if (at < until - 1 && (isUndo || type === "directory")) return await undeleteIfAbsent({from: path, if_removed_by: until, as_removed: isUndo});
   } catch (error) {
-    if (error.code !== "pruned") throw error;
-    const {hasRetained, hasPruned} = await findFiles(path, at);
-    if (!(hasRetained && hasPruned)) throw error; // permanently deleted files stay readable for a while
+    if (error.code === "pruned" && type === "directory") {
+      const {hasRetained, hasPruned} = await findFiles(path, at);
+      if (!(hasRetained && hasPruned)) throw error; // permanently deleted files stay readable for a while
+    } else if (error.code !== "precondition_failed") throw error;
   }
   return undeleteIfAbsent({from: path, revision: at});
 }
@@ -156,23 +160,18 @@ async function findFiles(path, revision) {
   return {hasRetained, hasPruned};
 }
 
-/** Like `undeleteIfAbsent`, but a directory does not get back the entries that were deleted before it. */
-const undeleteAsRemoved = (path, revision) => undeleteIfAbsent({from: path, revision, as_removed: true});
-
 /** Return true if an entry of the trash was deleted as part of `directory`, and is therefore restored with it. */
 const isPartOf = (entry, directory) =>
   entry.path.startsWith(`${directory.path}/`) && directory.at < entry.until && entry.until < directory.until;
 
-/** Restore each entry as of the revision that `revisionOf(entry)` returns. Ask about the paths that are taken. */
-async function restoreEach(entries, revisionOf, isUndo) {
+/** Restore entries that existed at revision `at`, and were deleted by revision `until`. Ask about the paths that are taken. */
+async function restoreEach(entries, isUndo) {
   const restored = [], conflicts = [];
   async function work(waiting) {
     for (let entry = waiting.pop(); entry; entry = waiting.pop()) {
-      const {path} = entry;
-      await tryOrNotify(`Could not restore ${path}`, async () => {
-        const at = await revisionOf(entry);
-        const found = await (isUndo ? undeleteAsRemoved(path, at) : undeleteFromTrash(entry));
-        if (found) restored.push(found); else conflicts.push({...entry, at});
+      await tryOrNotify(`Could not restore ${entry.path}`, async () => {
+        const found = await undeleteOriginal(entry, isUndo);
+        if (found) restored.push(found); else conflicts.push(entry);
       });
     }
   }
@@ -184,23 +183,14 @@ async function restoreEach(entries, revisionOf, isUndo) {
     await Promise.all(Array.from({length: CONCURRENCY}, () => work(waiting)));
   }
   for (const entry of conflicts) await restore(entry, {isUndo});
-  notifyRestored(restored, isUndo);
+  await notifyRestored(restored, isUndo);
 }
 
 /** Restore entries from the trash. */
 export function restoreDeleted(entries) {
   const directories = entries.filter(({type}) => type === "directory");
   const separate = entries.filter(entry => !directories.some(directory => isPartOf(entry, directory)));
-  return restoreEach(separate, entry => entry.at, false);
+  return restoreEach(separate, false);
 }
 
-/** Return the last revision at which an entry existed before its removal, up to revision `until`. Return undefined if
- *  the path has been unused since, because the entry is then restored with its original identity. */
-async function lastRevisionOf(path, until) {
-  const history = `v1/history${encodePath(path)}?limit=1`, {versions: [newest]} = await getJson(history);
-  if (newest?.removed && newest.until <= until) return undefined;
-  return (await getJson(`${history}&before=${until + 1}`)).versions[0]?.at;
-}
-
-/** Undo the deletion of entries that were deleted together, up to revision `until`. */
-export const undoDeletion = (entries, until) => restoreEach(entries, ({path}) => lastRevisionOf(path, until), true);
+export const undoDeletion = entries => restoreEach(entries, true);

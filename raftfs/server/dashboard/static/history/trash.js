@@ -25,7 +25,6 @@ let cursor = null; // the cursor of the next page
 let rows = new Map(); // by path and revision: {entry, box, element}
 let generation = 0; // only the latest of several concurrent requests counts
 let reloadTimer = 0;
-const restoring = new Set();
 
 const title = make("h2", {id: "deleted-title", class: "place"});
 const selectAllBox = make("input", {type: "checkbox", "aria-label": "Select all", onchange: () => selectAll(selectAllBox.checked)});
@@ -53,16 +52,9 @@ function selectAll(on) {
   showSelection();
 }
 
-/** Restore entries, except those that are being restored already, as after a double click. */
-async function restore(selected) {
-  const entries = selected.filter(entry => !restoring.has(entry));
-  for (const entry of entries) restoring.add(entry);
-  try {
-    await restoreDeleted(entries);
-    await reload();
-  } finally {
-    for (const entry of entries) restoring.delete(entry);
-  }
+async function restore(entries) {
+  await restoreDeleted(entries);
+  await reload();
 }
 
 function makeRow(entry) {

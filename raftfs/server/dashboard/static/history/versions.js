@@ -3,11 +3,10 @@
 import {encodePath, getJson} from "../api/client.js";
 import {byAuthor} from "../common/authors.js";
 import {showDialog} from "../common/dialogs.js";
-import {byId, make} from "../common/dom.js";
+import {byId, make, nameElement} from "../common/dom.js";
 import {downloadLink} from "../files/download.js";
 import {formatBytes, formatTime} from "../common/format.js";
 import {tryOrNotify} from "../common/notifications.js";
-import {baseName} from "../api/paths.js";
 import {restore} from "./restore.js";
 import {hasRole} from "../api/permissions.js";
 import {showVersion} from "./version_dialog.js";
@@ -24,13 +23,20 @@ function describeLock({mode, retain_until_ms, legal_hold}) {
   return `Locked: ${parts.filter(Boolean).join(", ")}`;
 }
 
+/** History belongs to a path, so the versions from before a move are in the history of the earlier one. */
+function arrivalNote({moved_from, moved_by}) {
+  if (!moved_from) return make("span", {class: "soft"}, "moved or restored here", byAuthor(moved_by), "; earlier versions stay at the path that they had");
+  return make("span", {class: "soft"}, "moved here", byAuthor(moved_by), "; earlier versions are at ",
+    make("button", {class: "name-button", onclick: () => showHistoryDialog(moved_from)}, nameElement(moved_from)));
+}
+
 function versionRow(version, restoreVersion) {
   const when = formatTime(version.modified_ms), isFile = version.type === "file", label = verb => `${verb} the version from ${when}`;
   return make("li", {},
     make("div", {}, make("b", {}, when), byAuthor(version.author),
       make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`, byAuthor(version.ended_by)),
       version.version_id ? make("span", {class: "soft version-id"}, "Version ID ", make("code", {}, version.version_id)) : null,
-      version.moved_by ? make("span", {class: "soft"}, "moved or restored here", byAuthor(version.moved_by)) : null,
+      version.since > version.revision ? arrivalNote(version) : null,
       version.object_lock ? make("span", {class: "soft"}, describeLock(version.object_lock)) : null),
     make("span", {class: "buttons"},
       isFile ? make("button", {"aria-label": label("Preview"), onclick: () => showVersion(version)}, "Preview") : null,
@@ -67,10 +73,11 @@ export async function versionsSection({path}) {
 
 export function showHistoryDialog(path) {
   const dialog = byId("history"), address = location.href;
-  byId("history-title").textContent = `Version history of ${baseName(path)}`;
   return tryOrNotify("Could not load the history", async () => {
     byId("versions").replaceChildren(await versionList(path, () => dialog.close()));
-    if (location.href === address) showDialog(dialog);
+    byId("history-title").textContent = `Version history of ${path}`;
+    if (dialog.open) byId("history-close").focus(); // the link that had the focus is gone
+    else if (location.href === address) showDialog(dialog);
   });
 }
 

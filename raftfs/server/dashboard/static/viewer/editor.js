@@ -7,7 +7,7 @@ import {formatTime} from "../common/format.js";
 import {statEntry} from "../files/listing.js";
 import {notify} from "../common/notifications.js";
 import {baseName, pathWithSuffix} from "../api/paths.js";
-import {restore} from "../history/restore.js";
+import {creationStepWithParents, replacementStep, undoOf} from "../history/undo_steps.js";
 import {TextFile} from "./text_file.js";
 
 const DOWNLOAD_START_MS = 60000;
@@ -79,8 +79,8 @@ export class Editor {
     }
     if (!entry) return null;
     this.#saved = text;
-    const undo = () => restore({path, type: "file", at: entry.revision - 1}, {known: [entry.revision], isUndo: true});
-    notify(entry.path === path ? `Saved ${baseName(path)}` : `Saved as ${baseName(entry.path)}`, entry.path === path ? {undo} : {});
+    const step = await (entry.isCreated ? creationStepWithParents : replacementStep)(entry.path, entry.revision);
+    notify(entry.path === path ? `Saved ${baseName(path)}` : `Saved as ${baseName(entry.path)}`, {undo: undoOf([step])});
     return entry;
   }
 

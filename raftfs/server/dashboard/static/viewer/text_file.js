@@ -77,7 +77,8 @@ export class TextFile {
     const headers = {...this.#headers, ...condition, "Raftfs-In-Place": "true"};
     const options = {body: encode(raw.text, raw), headers};
     const query = "If-None-Match" in condition ? "?parents" : ""; // its folder may be gone too
-    const entry = await (await request("PUT", `v1/files${encodePath(path)}${query}`, options)).json();
+    const response = await request("PUT", `v1/files${encodePath(path)}${query}`, options);
+    const entry = {...await response.json(), isCreated: response.status === 201};
     if (path === this.path) {
       this.#raw = raw;
       this.revision = entry.revision;
