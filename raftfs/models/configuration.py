@@ -288,8 +288,8 @@ class Counters(_Record):
 
 class Configuration(_Record):
     """A cluster's configuration, or a part of it. A null section is not described, whereas an empty one says that there
-    is nothing. ``incomplete``: the sections that lack records which could not be read. ``is_partial``: it was read
-    through the ordinary routes, which show less, because the caller lacks ``reader:/``."""
+    is nothing. ``incomplete``: the sections that lack records which could not be read. ``is_partial``: true only in
+    the backups that earlier releases made of a cluster without this export."""
 
     settings: dict[str, int] | None = None
     cors_origins: list[str] | None = None

@@ -18,10 +18,9 @@ from raftfs.common.buckets import S3_KEYS, SETTING_KEYS, has_listing_acl, withou
 from raftfs.copying.migration.policy import canonical_text
 from raftfs.copying.migration.report import CHANGED_IN_TARGET, IMPORTER, ImportRun
 from raftfs.copying.migration.settings import SourceBucket
-from raftfs.copying.portable.configuration import Change
+from raftfs.copying.portable.configuration import Change, is_part_of_policy
 from raftfs.copying.portable.configuration_writer import apply_changes
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.portable.ordinary_routes import is_part_of_policy
 from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.portable.version_writer import VersionWriter
 from raftfs.copying.portable.versions import DirectoryRecord

@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple
 
 from pydantic import ValidationError
 
-from raftfs.common import paths
+from raftfs.common import buckets, paths
 from raftfs.common.redaction import RedactedDict, RedactedList
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import CorruptData
 from raftfs.models.configuration import SECRET_SECTIONS as SECRET_SECTIONS
 from raftfs.models.configuration import SECTIONS as SECTIONS
-from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, PublicShareRecord, RulesRecord, Section
+from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, PublicShareRecord, Section
 
 PLAIN_SECTIONS: Final[tuple[Section, ...]] = tuple(one for one in SECTIONS if one not in SECRET_SECTIONS)
 ACCESS_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "access_policies", "tokens", "links", "public_shares")
@@ -49,10 +49,6 @@ NOUNS: Final[Mapping[str, str]] = {
 """What a record of each section is called in omissions."""
 
 _UNKNOWN_ADVICE: Final = "use a newer release of raftfs"
-_NOT_WRITTEN_BY_ORDINARY_ROUTES: Final = frozenset(
-    {"created_ms", "maker", "owner", "creator", "ancestors", "issuer", "counts_kept"}
-)
-_EXPIRY_SKEW_MS_MAX: Final = 3_600_000
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
@@ -154,6 +150,10 @@ def _is_plain_bucket(section: Section, record: PathRecord) -> bool:
     return section == "buckets" and record.model_dump(exclude_defaults=True).keys() == {"path"}
 
 
+def is_part_of_policy(path: str, listing: bool) -> bool:
+    return path != paths.ROOT and not (buckets.is_bucket_path(path) and listing)
+
+
 def ignores_public_acls(configuration: Configuration) -> bool:
     return bool((configuration.settings or {}).get("ignore_public_acls"))
 
@@ -199,7 +199,7 @@ def compare(wanted: Configuration, present: Configuration) -> list[Change]:
         old_records = records_by_key(present, section) or {}
         for key, new in new_records.items():
             old = old_records.get(key)
-            if not _is_satisfied(new, old, wanted, present):
+            if not _is_satisfied(new, old, wanted):
                 changes.append(Change(section, key, old, new))
         is_uncertain = section in wanted.incomplete and section not in ACCESS_SECTIONS
         if section not in ("settings", "buckets", "locks") and not is_uncertain:
@@ -207,7 +207,7 @@ def compare(wanted: Configuration, present: Configuration) -> list[Change]:
     return changes
 
 
-def _is_satisfied(new: object, old: object, wanted: Configuration, present: Configuration) -> bool:
+def _is_satisfied(new: object, old: object, wanted: Configuration) -> bool:
     if new == 0 and old is None:  # a setting that is off, and that a cluster in the previous format lacks
         return True
     if not isinstance(new, PathRecord | NamedRecord) or not isinstance(old, PathRecord | NamedRecord) or new == old:
@@ -221,25 +221,4 @@ def _is_satisfied(new: object, old: object, wanted: Configuration, present: Conf
         ignored.add("owner")
     if isinstance(new, PublicShareRecord) and not new.suspended:  # the cluster may have restrictions of its own
         ignored.add("suspended")
-    if present.is_partial:
-        ignored |= _NOT_WRITTEN_BY_ORDINARY_ROUTES
-        if _expires_about_as_early(old, new):
-            ignored.add("expires_ms")
-        if isinstance(new, RulesRecord) and isinstance(old, RulesRecord):
-            return without_pause(new).rules == without_pause(old).rules
     return new.model_dump(exclude=ignored) == old.model_dump(exclude=ignored)
-
-
-def _expires_about_as_early(copy: object, original: object) -> bool:
-    """The ordinary routes take a lifetime instead of a time, so the two clusters' clocks affect the copy's expiry."""
-    copy_ms: int | None = getattr(copy, "expires_ms", None)
-    original_ms: int | None = getattr(original, "expires_ms", None)
-    return copy_ms is not None and original_ms is not None and copy_ms <= original_ms + _EXPIRY_SKEW_MS_MAX
-
-
-def without_pause(record: RulesRecord) -> RulesRecord:
-    """Return the rules for a route that cannot pause them: if they are paused, each is disabled instead."""
-    if not record.paused:
-        return record
-    rules = [rule.model_copy(update={"enabled": False}) for rule in record.rules]
-    return record.model_copy(update={"rules": rules, "paused": False})

@@ -9,8 +9,6 @@ from raftfs.client.http.request import Request
 from raftfs.common.redaction import RedactedDict
 from raftfs.copying.portable.configuration import NOUNS, SECTIONS, parse_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.portable.ordinary_routes import OrdinaryRouteReader
-from raftfs.errors import Forbidden
 from raftfs.models.configuration import Configuration, ConfigurationPage, Section
 
 CONFIGURATION_READS_MAX: Final = 3  # of a configuration that changes between its pages; the last read is accepted
@@ -27,7 +25,7 @@ async def read_configuration(
 ) -> Configuration:
     """Return these sections and the counters. A section that the client may not read is None and is reported. With
     ``unrequested_reason``, the records of bindings, credentials and share links are also counted and reported if they
-    were not requested."""
+    were not requested. Raises Forbidden without ``reader:/``."""
     return await ConfigurationPoller(client, sections, unrequested_reason=unrequested_reason).read(omissions)
 
 
@@ -49,15 +47,11 @@ class ConfigurationPoller:
         self._client = client
         self._sections = sections
         self._unrequested_reason = unrequested_reason
-        self._fallback = OrdinaryRouteReader(client)
         self._last: _Export | None = None
 
     async def read(self, omissions: Omissions) -> Configuration:
         """Like ``read_configuration``. The counters and the times of last use may be out of date."""
-        try:
-            self._last = await self._export()
-        except Forbidden:  # the export requires reader:/
-            return await self._fallback.read(self._sections, omissions, self._unrequested_reason)
+        self._last = await self._export()
         omissions.extend(self._last.omissions)
         return self._last.configuration
 

@@ -1,4 +1,4 @@
-"""Writes configuration into a cluster. Every step can be repeated.
+"""Writes configuration into a cluster. Requires ``admin:/``. Every step can be repeated.
 
 What the cluster rejects is reported as an omission. Errors that concern the whole cluster, such as Unavailable and
 StorageFull, are raised.
@@ -16,16 +16,24 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import IS_EXACT_COPY, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common import buckets
-from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, SECTIONS, Change, compare, records_by_key
+from raftfs.copying.portable.configuration import (
+    ACCESS_SECTIONS,
+    NOUNS,
+    SECTIONS,
+    Change,
+    compare,
+    is_part_of_policy,
+    records_by_key,
+)
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.portable.ordinary_routes import NEEDS_ADMIN, write_by_ordinary_route
 from raftfs.models.configuration import (
     BucketRecord,
     Configuration,
     Counters,
     ImportRequest,
     LockRecord,
+    PublicShareRecord,
     Section,
     SnapshotRecord,
     TokenRecord,
@@ -61,14 +69,9 @@ NO_DIRECTORY: Final = "its directory does not exist"
 HAS_EXPIRED: Final = "it has expired"
 
 
-async def skip_counters(client: AsyncClient, used: Counters, omissions: Omissions) -> None:
+async def skip_counters(client: AsyncClient, used: Counters) -> None:
     """Move the cluster's revision and fencing token far beyond those that another cluster has ``used``."""
-    try:
-        await _post(client, "/v1/counters", used)
-    except errors.Forbidden:
-        reason = f"earlier numbers may be used again, because {NEEDS_ADMIN}"
-        omissions.add("counter", reason, "revision")
-        omissions.add("counter", reason, "fencing token")
+    await _post(client, "/v1/counters", used)
 
 
 async def prepare_for_data(
@@ -123,7 +126,7 @@ async def _plan(
         if change.section not in sections or change.new is None or _has_expired(change.new):
             continue
         if getattr(present, change.section) is None:
-            omissions.add(NOUNS[change.section], NEEDS_ADMIN, change.label)
+            omissions.add(NOUNS[change.section], "the cluster's own cannot be read", change.label)
         elif replace or (change.old is None and change.section not in present.incomplete):
             changes.append(change)
         else:
@@ -262,12 +265,21 @@ class _Writer:
             try:
                 await _post(self._client, "/v1/configuration", ImportRequest(**{change.section: change.new}))
             except errors.Forbidden:
-                await write_by_ordinary_route(self._client, change)
-                if change.section == "rules" and change.new.paused:
-                    reason = (
-                        "it is disabled, as it cannot be paused here: review it, and run `raftfs lifecycle enable PATH`"
-                    )
-                    self._omissions.add(NOUNS["rules"], reason, change.label)
+                if not await self._publish_as_own(change.new):
+                    raise
+
+    async def _publish_as_own(self, share: object) -> bool:
+        """A personal key cannot import a public share, but it can create a simple one. Return False for any other."""
+        if not isinstance(share, PublicShareRecord) or share.version is not None or share.suspended:
+            return False
+        if share.policy is not None and share.expires_ms is None:
+            await self._client.buckets.set_policy(share.path[1:], share.policy)
+        elif share.policy is None and not is_part_of_policy(share.path, share.listing):
+            expires_s = None if share.expires_ms is None else max(0.001, share.expires_ms / 1000 - time.time())
+            await self._client.shares.create(share.path, public=True, listing=share.listing, expires_s=expires_s)
+        else:
+            return False
+        return True
 
     async def _write_bucket(self, change: Change) -> None:
         """Write the settings together or, if one is rejected, separately."""

@@ -6,7 +6,7 @@ Files, versions, locks, snapshots, bucket settings, history policies and lifecyc
 from collections.abc import Collection
 from typing import Final
 
-from raftfs.copying.portable.ordinary_routes import is_part_of_policy
+from raftfs.copying.portable.configuration import is_part_of_policy
 from raftfs.errors import InvalidRequest
 from raftfs.models.configuration import PublicShareRecord, Section, TokenRecord
 

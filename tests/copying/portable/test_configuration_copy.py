@@ -20,7 +20,6 @@ from raftfs.copying.portable.configuration_reader import ConfigurationPoller, re
 from raftfs.copying.portable.configuration_writer import (
     apply_changes,
     prepare_for_data,
-    skip_counters,
     write_configuration,
     write_snapshot,
 )
@@ -186,6 +185,9 @@ async def test_import_cannot_outlast_a_personal_key_or_exceed_its_bindings(clust
     link = LinkRecord(path="/", sha256="1" * 64)
     assert len(await copy(Configuration(bindings=[binding], tokens=[forever], links=[link]), person)) == 3
     assert await target.shares.list() == []
+    await target.buckets.create("site")
+    assert await copy(Configuration(public_shares=[PublicShareRecord(path="/site", policy=POLICY)]), person) == []
+    assert await target.buckets.show_policy("site") == POLICY, "the key may set a policy of its own"
     await target.admin.bindings.delete("staff")
     assert (await target.admin.bindings.list(), await target.admin.tokens.list()) == ([], [])
     with pytest.raises(errors.Unauthorized):
@@ -331,23 +333,6 @@ async def test_mirror_converges_and_revokes(clusters: Clusters) -> None:
     assert await target.shares.list() == []
     with pytest.raises(errors.Unauthorized):
         await app.read("/team/plan")
-
-
-async def test_administrator_of_a_directory_is_told_what_it_cannot_do(clusters: Clusters) -> None:
-    root = await clusters.start("a")
-    await write_files(root)
-    limited = await clusters.connect(root, await root.admin.tokens.create("limited", ["admin:/site"]))
-    omissions = Omissions()
-    assert (await read_configuration(limited, omissions, ["links"])).links is None
-    await skip_counters(limited, (await read_configuration(root, Omissions())).counters, omissions)
-    wanted = Configuration(rules=[RulesRecord(path="/site", rules=[RULE])])
-    await write_configuration(limited, wanted, omissions, replace=True, pause_rules=True)
-    assert [line.partition(":")[0] for line in omissions.lines()] == [
-        "1 configuration section (links)",
-        "2 counters (revision, fencing token)",
-        "1 lifecycle configuration (/site)",
-    ]
-    assert [rule.enabled for rule in (await root.admin.lifecycle.show("/site")).rules] == [False]
 
 
 async def test_poller_exports_again_only_after_a_change(clusters: Clusters) -> None:

@@ -25,12 +25,6 @@ async def use_numbers(client: AsyncClient) -> Numbers:
         return Numbers(written.revision, lease.token)
 
 
-async def restore_counters(target: AsyncClient, used: Counters) -> None:
-    omissions = Omissions()
-    await skip_counters(target, used, omissions)
-    assert not omissions
-
-
 async def test_restores_of_one_backup_continue_above_the_source_and_each_other(clusters: Clusters) -> None:
     source = await clusters.start("source")
     backed_up = await use_numbers(source)
@@ -40,17 +34,17 @@ async def test_restores_of_one_backup_continue_above_the_source_and_each_other(c
 
     for name in ("first", "second"):
         restored = await clusters.start(name)
-        await restore_counters(restored, counters)
+        await skip_counters(restored, counters)
         numbers = await use_numbers(restored)
         assert highest < min(numbers) <= max(numbers) < 2**53
-        await restore_counters(restored, counters)  # as a resumed restore does
+        await skip_counters(restored, counters)  # as a resumed restore does
         assert await use_numbers(restored) == Numbers(numbers.revision + 1, numbers.fencing_token + 1)
         highest = max(numbers) + 1
 
 
 async def test_restore_skips_numbers_that_are_ahead_of_the_clock(clusters: Clusters) -> None:
     restored = await clusters.start("restored")
-    await restore_counters(restored, Counters(revision=1, fencing_token=2**52))
+    await skip_counters(restored, Counters(revision=1, fencing_token=2**52))
     assert min(await use_numbers(restored)) > 2**52 + limits.RECOVERY_GAP_REVISIONS
 
 

@@ -52,7 +52,7 @@ async def read_sealed_configuration(
 
 
 def _seal(secrets: Configuration, recipients: Sequence[str]) -> SealedSecrets:
-    if secrets.tokens is None or secrets.is_partial:
+    if secrets.tokens is None:
         raise Forbidden(
             "--recipient requires admin:/, because this machine then reads the secrets. To back them up with "
             "reader:/, set backup_recipients in the configuration of the nodes instead",

@@ -136,7 +136,7 @@ class BucketScope(CompleteRestore):
     async def _create_bucket(self) -> None:
         if await self._client.revision() < self._contents.info.revision:
             # Another cluster has derived ETags, and the version IDs of older gateways, from these revisions.
-            await skip_counters(self._client, self._contents.counters, self._omissions)
+            await skip_counters(self._client, self._contents.counters)
         tx = Transaction()
         tx.mkdir(self._root.target, exist_ok=self._is_unfinished)
         tx.set_metadata(self._root.target, {UNFINISHED_KEY: self._mark})

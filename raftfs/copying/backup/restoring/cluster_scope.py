@@ -145,7 +145,7 @@ class ClusterScope(CompleteRestore):
         info = self._contents.info
         await self._mark_as_unfinished()
         self._configuration = self._wanted_configuration()
-        await skip_counters(self._client, self._contents.counters, self._omissions)
+        await skip_counters(self._client, self._contents.counters)
         if self._is_unfinished:
             await self._write_early_settings(self._configuration)
             await self._restore_snapshot_trees()

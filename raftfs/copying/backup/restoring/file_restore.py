@@ -170,7 +170,7 @@ class FileRestore:
             await run_in_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
         # Applications may have stored the lost cluster's revisions as ETags, and as the version IDs of older gateways.
         if self._is_admin and self._has_version_ids and await self._client.revision() < self._contents.info.revision:
-            await skip_counters(self._client, self._contents.counters, self.omissions)
+            await skip_counters(self._client, self._contents.counters)
         await self._buckets.restore()
 
     async def _restore_subtree(self, root: Root, revision: StoreRevision, tally: Tally) -> None:

@@ -6,6 +6,7 @@ backup had public.
 
 import shlex
 from collections.abc import Container, Iterable, Sequence
+from contextlib import suppress
 
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
@@ -16,6 +17,7 @@ from raftfs.copying.portable.configuration import ignores_public_acls
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.denials import denies_reads, has_only_denials, only_denials
 from raftfs.copying.portable.omissions import Omissions
+from raftfs.errors import Forbidden
 from raftfs.models.bucket_policy import with_bucket_name
 from raftfs.models.configuration import Configuration, PublicShareRecord
 
@@ -44,7 +46,9 @@ def select_denials(configuration: Configuration, bucket_paths: Container[str]) -
 async def describe_left_private(job: RestoreJob, roots: Sequence[Root], snapshot_revision: int | None) -> list[str]:
     """Return a note for each share and policy that applied to the ``roots``, and one for their ACLs."""
     contents = job.contents
-    cluster = await read_configuration(job.client, Omissions(), ["public_shares"])
+    cluster = Configuration()
+    with suppress(Forbidden):  # restoring files needs no permission outside their paths
+        cluster = await read_configuration(job.client, Omissions(), ["public_shares"])
     present = {_access(one) for one in cluster.public_shares or ()}
     notes = []
     for share in contents.configuration.public_shares or ():

@@ -235,8 +235,6 @@ def _stricter_policies(user: TokenRecord, other: TokenRecord, ours: Configuratio
 
 def _is_importable(change: Change, theirs: Configuration, ours: Configuration) -> bool:
     """A cluster rejects a user whose policies mean something else there, and the rejection would delete the user."""
-    if theirs.is_partial or ours.is_partial:  # such records lack fields, and would replace complete ones
-        return False
     if change.section != "tokens":
         return True
     their_policies = {one.name: one for one in theirs.access_policies or ()}

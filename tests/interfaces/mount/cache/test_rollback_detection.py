@@ -14,7 +14,6 @@ import pytest
 from raftfs import AsyncClient, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.copying.portable.configuration_writer import skip_counters
-from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import Diverged
 from raftfs.interfaces.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient, _now_s
 from raftfs.interfaces.mount.content.unsaved_files import list_unsaved
@@ -115,7 +114,7 @@ async def test_skipped_revisions_do_not_hide_the_loss_of_an_unverified_one(tmp_p
         await unaffected.read_entry("/file")
         await ahead.read_entry("/file")
         ahead.note_revision(revision + 1)  # as if from a member that is lost next
-        await skip_counters(fs, Counters(), Omissions())
+        await skip_counters(fs, Counters())
 
         await unaffected.verify_no_rollback(through_revision=revision + 1)
         with pytest.raises(Diverged):
