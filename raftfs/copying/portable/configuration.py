@@ -52,7 +52,7 @@ _UNKNOWN_ADVICE: Final = "use a newer release of raftfs"
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Return the document as JSON. It contains secrets unless ``split_secrets`` has removed them."""
+    """Return the document as JSON. It contains secrets unless it has only the ``PLAIN_SECTIONS``."""
     return configuration.model_dump_json(exclude_defaults=True, indent=1).encode()
 
 
@@ -121,11 +121,6 @@ def select_sections(configuration: Configuration, sections: Collection[Section])
     changes: dict[str, Any] = {section: None for section in SECTIONS if section not in sections}
     changes["incomplete"] = [section for section in configuration.incomplete if section in sections]
     return configuration.model_copy(update=changes)
-
-
-def split_secrets(configuration: Configuration) -> tuple[Configuration, Configuration]:
-    """Return the part that may be stored in clear text, and the part that must be encrypted."""
-    return select_sections(configuration, PLAIN_SECTIONS), select_sections(configuration, SECRET_SECTIONS)
 
 
 def select_paths(configuration: Configuration, roots: Sequence[str], omissions: Omissions) -> Configuration:

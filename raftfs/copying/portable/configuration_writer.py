@@ -82,7 +82,7 @@ async def prepare_for_data(
     buckets and locks. See ``write_configuration``."""
     sections: tuple[Section, ...] = ("settings", "buckets", "locks", "history_policies")
     changes = []
-    for change in await _plan(client, wanted, sections, omissions, replace=replace, pause_rules=False):
+    for change in await _plan(client, wanted, sections, omissions, replace=replace):
         if change.section == "settings":
             if change.key in _SETTINGS_BEFORE_DATA and change.new > (change.old or 0):
                 changes.append(change)
@@ -94,33 +94,26 @@ async def prepare_for_data(
 
 
 async def write_configuration(
-    client: AsyncClient, wanted: Configuration, omissions: Omissions, *, replace: bool, pause_rules: bool
+    client: AsyncClient, wanted: Configuration, omissions: Omissions, *, replace: bool
 ) -> list[Change]:
     """Write all sections that ``wanted`` describes, except snapshots, and return the changes that were made. Nothing is
-    removed. ``replace``: overwrite records that differ, instead of reporting them. ``pause_rules``: new and changed
-    lifecycle rules delete nothing until they are resumed."""
+    removed. ``replace``: overwrite records that differ, instead of reporting them. New and changed lifecycle rules
+    delete nothing until they are resumed."""
     made = []
     for sections in ROUNDS:
-        changes = await _plan(client, wanted, sections, omissions, replace=replace, pause_rules=pause_rules)
+        changes = await _plan(client, wanted, sections, omissions, replace=replace)
         made += await apply_changes(client, changes, omissions)
     return made
 
 
 async def _plan(
-    client: AsyncClient,
-    wanted: Configuration,
-    sections: Collection[Section],
-    omissions: Omissions,
-    *,
-    replace: bool,
-    pause_rules: bool,
+    client: AsyncClient, wanted: Configuration, sections: Collection[Section], omissions: Omissions, *, replace: bool
 ) -> list[Change]:
     sections = [section for section in sections if records_by_key(wanted, section)]
     if not sections:
         return []
     present = await read_configuration(client, Omissions(), sections)
-    if pause_rules:
-        wanted = _with_paused_rules(wanted, present)
+    wanted = _with_paused_rules(wanted, present)
     changes = []
     for change in compare(wanted, present):
         if change.section not in sections or change.new is None or _has_expired(change.new):
@@ -159,13 +152,11 @@ def _additions_only(change: Change, omissions: Omissions) -> list[Change]:
     return [] if merged == change.old else [change._replace(new=merged)]
 
 
-async def apply_changes(
-    client: AsyncClient, changes: Sequence[Change], omissions: Omissions, *, revoke_shares: bool = True
-) -> list[Change]:
+async def apply_changes(client: AsyncClient, changes: Sequence[Change], omissions: Omissions) -> list[Change]:
     """Apply changes from ``compare``, and return those that were made. If a record that grants access or deletes files
     cannot be replaced, the outdated one is removed. The client's own token is never replaced or revoked.
-    ``revoke_shares``: revoking a token also revokes the shares that it created."""
-    writer = _Writer(client, omissions, revoke_shares=revoke_shares)
+    Revoking another one also revokes the shares that it created."""
+    writer = _Writer(client, omissions)
     await writer.apply(changes)
     return writer.made
 
@@ -191,10 +182,9 @@ async def _post(client: AsyncClient, route: str, body: Counters | ImportRequest)
 
 
 class _Writer:
-    def __init__(self, client: AsyncClient, omissions: Omissions, *, revoke_shares: bool) -> None:
+    def __init__(self, client: AsyncClient, omissions: Omissions) -> None:
         self._client = client
         self._omissions = omissions
-        self._revoke_shares = revoke_shares
         self.made: list[Change] = []
 
     async def apply(self, changes: Sequence[Change]) -> None:
@@ -322,10 +312,8 @@ class _Writer:
                     await client.admin.bindings.delete(key)
                 case "access_policies":
                     await client.admin.policies.delete(key)
-                case "tokens" if self._revoke_shares:
-                    await client.admin.tokens.revoke(key, shares=True)
                 case "tokens":
-                    await client.admin.tokens.revoke(key)
+                    await client.admin.tokens.revoke(key, shares=True)
                 case "links" | "public_shares":
                     await client.shares.delete(change.old.share_name)
                 case _:

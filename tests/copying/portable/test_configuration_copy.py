@@ -10,11 +10,12 @@ from raftfs.common.buckets import PublicAccessBlock
 from raftfs.common.net.tokens import digest_of, make_token, s3_token
 from raftfs.copying.portable.configuration import (
     PLAIN_SECTIONS,
+    SECRET_SECTIONS,
     SECTIONS,
     compare,
     decode_configuration,
     encode_configuration,
-    split_secrets,
+    select_sections,
 )
 from raftfs.copying.portable.configuration_reader import ConfigurationPoller, read_configuration
 from raftfs.copying.portable.configuration_writer import (
@@ -65,9 +66,13 @@ async def export(client: AsyncClient) -> Configuration:
     return found
 
 
+def split_secrets(whole: Configuration) -> tuple[Configuration, Configuration]:
+    return select_sections(whole, PLAIN_SECTIONS), select_sections(whole, SECRET_SECTIONS)
+
+
 async def copy(wanted: Configuration, target: AsyncClient, *, replace: bool = True) -> list[str]:
     omissions = Omissions()
-    await write_configuration(target, wanted, omissions, replace=replace, pause_rules=False)
+    await write_configuration(target, wanted, omissions, replace=replace)
     return omissions.lines()
 
 
@@ -108,12 +113,13 @@ async def test_copy_has_the_same_configuration_and_grants_the_same_access(cluste
     await write_files(target)
     await target.mkdir("/team/docs")
     assert await write_snapshot(target, wanted.snapshots[0], await target.revision(), omissions)
-    await write_configuration(target, wanted, omissions, replace=True, pause_rules=False)
+    await write_configuration(target, wanted, omissions, replace=True)
     assert not omissions
+    await target.admin.lifecycle.resume("/team")
     local = {"counters": True, "snapshots": {0: {"revision"}}, "tokens": {"__all__": {"last_used_ms"}}}
     assert (await export(target)).model_dump(exclude=local) == wanted.model_dump(exclude=local)
     assert wanted.rules[0].authors["old"].name == "lead"
-    assert await write_configuration(target, wanted, omissions, replace=True, pause_rules=False) == []
+    assert await write_configuration(target, wanted, omissions, replace=True) == []
 
     app = await clusters.connect(target, app_token)
     assert await app.read("/team/plan") == b"data"
@@ -287,7 +293,7 @@ async def test_rules_stay_paused_until_resumed_and_then_stay_active(clusters: Cl
     wanted = Configuration(rules=[RulesRecord(path="/site", rules=[RULE])])
 
     async def write_and_read_pause() -> bool:
-        await write_configuration(target, wanted, Omissions(), replace=True, pause_rules=True)
+        await write_configuration(target, wanted, Omissions(), replace=True)
         found = await target.admin.lifecycle.show("/site")
         assert found.rules == [RULE]
         return found.paused

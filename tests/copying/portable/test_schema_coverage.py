@@ -178,7 +178,7 @@ async def test_copy_has_every_column_of_the_configuration(tmp_path: Path) -> Non
         wanted = await read_configuration(source, omissions)
         for snapshot in wanted.snapshots:
             await write_snapshot(target, snapshot, await target.revision(), omissions)
-        await write_configuration(target, wanted, omissions, replace=True, pause_rules=False)
+        await write_configuration(target, wanted, omissions, replace=True)
         assert not omissions
 
         expected = read_configuration_tables(tmp_path / "a/n1/state.db")

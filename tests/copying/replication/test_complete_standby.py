@@ -44,7 +44,7 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
     await target.admin.tokens.create("own", ["reader:/"])
     await source.admin.tokens.create("restored", ["reader:/"])
     tokens = await read_configuration(source, Omissions(), ["tokens"])
-    await write_configuration(target, tokens, Omissions(), replace=False, pause_rules=False)
+    await write_configuration(target, tokens, Omissions(), replace=False)
     await target.admin.tokens.revoke("alice")
     await catch_up(sites)
     assert await left_out(target) == {}

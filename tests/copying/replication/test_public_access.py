@@ -113,7 +113,7 @@ async def test_a_stored_policy_that_only_denies_changes_is_replicated(sites):
     document = with_denial("old", {}, {"*": ["DeleteObject"]})
     await source.buckets.create("old")
     stored = Configuration(public_shares=[PublicShareRecord(path="/old", policy=document)])
-    await write_configuration(source, stored, Omissions(), replace=False, pause_rules=False)
+    await write_configuration(source, stored, Omissions(), replace=False)
     await catch_up(sites, **ALL)
     assert await target.buckets.show_policy("old") == document
 
@@ -132,7 +132,6 @@ async def test_a_denial_needs_members_that_all_enforce_it(clusters):
         await read_configuration(source, omissions, ["public_shares"]),
         omissions,
         replace=True,
-        pause_rules=False,
     )
     assert "requires data format" in "".join(omissions.lines())
     assert await target.buckets.show_policy("site") is None

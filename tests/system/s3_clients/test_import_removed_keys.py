@@ -214,7 +214,7 @@ def test_record_belongs_to_one_source_and_survives_a_restore(sites: Sites, resto
         omissions = Omissions()
         async with client_of(sites.target) as old, client_of(restored) as new:
             keys = await read_configuration(old, omissions, ["access_policies", "tokens"])
-            await write_configuration(new, keys, omissions, replace=False, pause_rules=False)
+            await write_configuration(new, keys, omissions, replace=False)
 
     sites.add_keys(["stays", "leaver"], {})
     assert sites.run() == {}

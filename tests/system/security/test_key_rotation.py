@@ -103,7 +103,7 @@ async def test_import_tells_a_rotation_from_a_replacement(clusters: Clusters) ->
 
     async def secrets_of_copy() -> set[str]:
         wanted = await read_configuration(source, Omissions())
-        await write_configuration(copy, wanted, Omissions(), replace=True, pause_rules=False)
+        await write_configuration(copy, wanted, Omissions(), replace=True)
         return await working_secrets(clusters, copy)
 
     assert await secrets_of_copy() == {OLD, ACCOUNT}

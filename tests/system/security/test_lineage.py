@@ -112,12 +112,12 @@ async def test_copy_keeps_the_lineage_and_needs_an_unrestricted_importer(
         url = copy.urls[0]
         async with AsyncClient(url, token=await new_token(url, "expiring", "admin:/", expires_s=600)) as expiring:
             omissions = Omissions()
-            await write_configuration(expiring, wanted, omissions, replace=True, pause_rules=False)
+            await write_configuration(expiring, wanted, omissions, replace=True)
             assert omissions
             assert [one.name for one in await expiring.admin.tokens.list()] == ["expiring"]
             await expiring.admin.tokens.revoke("expiring")
         async with AsyncClient(url, token=await new_token(url, "restore", "admin:/")) as restore:
-            await write_configuration(restore, wanted, Omissions(), replace=True, pause_rules=False)
+            await write_configuration(restore, wanted, Omissions(), replace=True)
             differences = compare(wanted, await read_configuration(restore, Omissions()))
             assert [change.key for change in differences] == ["restore"]
             (parent,) = [one for one in await restore.admin.tokens.list() if one.name == "parent"]

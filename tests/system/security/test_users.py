@@ -251,9 +251,7 @@ async def test_user_name_and_wildcards_also_in_a_copy(site: Site) -> None:
     for path in ("/a/f", "/b/f"):
         await target.write(path, b"data", parents=True)
     omissions = Omissions()
-    await write_configuration(
-        target, await read_configuration(site.root, omissions), omissions, replace=True, pause_rules=False
-    )
+    await write_configuration(target, await read_configuration(site.root, omissions), omissions, replace=True)
     assert omissions.lines() == []
     for copy in (site, Site(site.clusters, target)):
         assert [await readable(await copy.key(name)) for name in ("b", "ann", "job")] == ["b", "a", "a"]

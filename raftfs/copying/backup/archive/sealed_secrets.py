@@ -14,11 +14,11 @@ from raftfs.client.http.request import Request
 from raftfs.common import encryption
 from raftfs.copying.backup.gaps import WITHOUT_SECRETS
 from raftfs.copying.portable.configuration import (
+    PLAIN_SECTIONS,
     SECTIONS,
     decode_configuration,
     encode_configuration,
     select_sections,
-    split_secrets,
 )
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
@@ -39,8 +39,7 @@ async def read_sealed_configuration(
     Forbidden if ``recipients`` are given, but the client may not read the secrets."""
     if recipients:
         whole = await read_configuration(client, omissions, SECTIONS)
-        plain, _ = split_secrets(whole)
-        return plain, _seal(select_sections(whole, ADMIN_SECTIONS), recipients)
+        return select_sections(whole, PLAIN_SECTIONS), _seal(select_sections(whole, ADMIN_SECTIONS), recipients)
     sealed = await _fetch_from_node(client) if with_secrets else None
     sections = [section for section in SECTIONS if section not in ADMIN_SECTIONS]
     if sealed is not None:

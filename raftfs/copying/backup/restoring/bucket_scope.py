@@ -213,7 +213,7 @@ class BucketScope(CompleteRestore):
         return surplus
 
     async def _write_configuration(self) -> None:
-        await write_configuration(self._client, self._configuration, self._omissions, replace=True, pause_rules=True)
+        await write_configuration(self._client, self._configuration, self._omissions, replace=True)
 
     async def _finish(self) -> None:
         """Give the bucket's directory its own metadata in place of the mark."""

@@ -184,7 +184,7 @@ class ClusterScope(CompleteRestore):
             settings["retention_days_max"] = limits.RETENTION_DAYS_MAX
         # A later policy would adopt the versions of the snapshots in the background, too late to compare them.
         early = Configuration(settings=settings, history_policies=configuration.history_policies)
-        await write_configuration(self._client, early, Omissions(), replace=True, pause_rules=True)
+        await write_configuration(self._client, early, Omissions(), replace=True)
 
     async def _restore_snapshot_trees(self) -> None:
         if self._may_replay_snapshots:
@@ -243,9 +243,7 @@ class ClusterScope(CompleteRestore):
         # These come first, because quotas and shares refer to the tokens that own them.
         self._job.notes += await restore_access(self._client, access, self._omissions)
         rest = select_sections(configuration, [one for one in SECTIONS if one not in ADMIN_SECTIONS])
-        made = await write_configuration(
-            self._client, rest, self._omissions, replace=self._is_unfinished, pause_rules=True
-        )
+        made = await write_configuration(self._client, rest, self._omissions, replace=self._is_unfinished)
         self._job.notes += describe_revived_access(made)
 
     async def _finish(self) -> None:

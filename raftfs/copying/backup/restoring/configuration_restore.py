@@ -18,9 +18,7 @@ from raftfs.models.configuration import Configuration
 async def restore_access(client: AsyncClient, secrets: Configuration, omissions: Omissions) -> list[str]:
     """Add the credentials, share links and bindings that the cluster lacks, and return notes that name them. Those that
     it has stay, because its own gateways and monitoring may be using them."""
-    return describe_revived_access(
-        await write_configuration(client, secrets, omissions, replace=False, pause_rules=True)
-    )
+    return describe_revived_access(await write_configuration(client, secrets, omissions, replace=False))
 
 
 def describe_revived_access(changes: Sequence[Change]) -> list[str]:

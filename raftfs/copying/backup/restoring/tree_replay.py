@@ -125,7 +125,7 @@ class TreeReplay:
             records.append(record.model_copy(update={"versioning": versioning.get(line.path)}))
         await prepare_for_data(self._client, Configuration(buckets=records), Omissions(), replace=True)
         denials = select_denials(self._contents.configuration, {line.path for line in lines})
-        await write_configuration(self._client, denials, Omissions(), replace=False, pause_rules=True)
+        await write_configuration(self._client, denials, Omissions(), replace=False)
 
     async def _remove_outdated_entries(self, older: int | None, newer: int) -> None:
         """Remove the entries that the tree ``newer`` lacks, or has with another type."""
