@@ -81,7 +81,6 @@ class Plan:
     """By the index of the record; None for the whole path."""
     revision_floor: int = 0
     """The revision that the cluster needs first, so that the noncurrent entries have room beneath the current file."""
-    stronger_locks: int = 0
     is_final: bool = True
 
 
@@ -351,7 +350,6 @@ class KeyPlanner:
         present = active_part(copy.lock, self._options.now_ms)
         is_shorter = (wanted.retain_until_ms or 0) < (present.retain_until_ms or 0)
         is_weaker = is_shorter or (present.mode == "compliance" and wanted.mode != "compliance")
-        self._plan.stronger_locks += is_weaker or present.legal_hold > wanted.legal_hold
         legal_hold = wanted.legal_hold > present.legal_hold
         if is_weaker or (wanted.mode, wanted.retain_until_ms) == (present.mode, present.retain_until_ms):
             return VersionObjectLock(legal_hold=True) if legal_hold else None

@@ -76,16 +76,12 @@ class WriteFailure(NamedTuple):
 class WriteTotals:
     written: int = 0
     """The versions and markers that were added."""
-    written_bytes: int = 0
     updated: int = 0
     """Those that existed, but had other tags, attributes, times or a weaker lock."""
     same: int = 0
     directories: int = 0
     """Those that were written, or were already as requested."""
     deleted: int = 0
-    failed: int = 0
-    stronger_locks: int = 0
-    """The versions whose lock in the cluster is stronger than their record's. The writer never weakens a lock."""
     lost_etags: int = 0
     """The versions that were written with another ETag; see ``VersionRecord.loses_etag``."""
 
@@ -148,7 +144,7 @@ class VersionWriter:
       Conflict. "add" fails like that only if the path has another current file. "replace" never does, and also replaces
       an outdated noncurrent entry with the ID null. Every change is conditional on what was looked up.
     - ``deletes_others``: permanently delete the versions and markers of a path that its history lacks, unless locked.
-    - ``locks``: if False, ignore the records' locks.
+    - ``locks``: if False, ignore the records' locks. A lock in the cluster is never weakened.
     - ``on_failure``: receives what the cluster rejects or the source cannot read. Without it, the error is raised.
     - ``on_done``: called with each path and its records once they are processed, for progress reports.
     - ``commit``: commits a transaction in place of ``client._commit``, one at a time. A replicator adds its marker.
@@ -301,13 +297,13 @@ class VersionWriter:
                     key.collisions += 1
                     plan.is_final = False
                 if plan.is_final:
-                    self._finish(key, plan)
+                    self._finish(key)
             keys = [key for key, plan in zip(keys, plans, strict=True) if not plan.is_final]
             if not keys:
                 return
         for key in keys:
             self._fail(key, None, errors.Conflict(f"{key.path} is being changed by another client"))
-            self._finish(key, Plan())
+            self._finish(key)
 
     async def _plan(self, keys: list[_Key]) -> list[Plan]:
         unknown = [key for key in keys if key.present is None]
@@ -325,10 +321,9 @@ class VersionWriter:
             plans.append(KeyPlanner(key.records, present, options, key.failed, key.undeletable).plan())
         return plans
 
-    def _finish(self, key: _Key, plan: Plan) -> None:
+    def _finish(self, key: _Key) -> None:
         if None not in key.failed:
             self.totals.same += len(key.records) - len(key.changed | key.failed)
-        self.totals.stronger_locks += plan.stronger_locks
         if self._on_done is not None:
             self._on_done(key.path, key.records)
 
@@ -413,7 +408,6 @@ class VersionWriter:
                 self.totals.updated += 1
             else:
                 self.totals.written += 1
-                self.totals.written_bytes += change.size
                 if change.record is not None and change.record.loses_etag:
                     self.totals.lost_etags += 1
 
@@ -451,7 +445,6 @@ class VersionWriter:
         self._report(WriteFailure(key.path, None if number is None else key.records[number], error))
 
     def _report(self, failure: WriteFailure) -> None:
-        self.totals.failed += 1
         if self._on_failure is None:
             raise failure.error
         self._on_failure(failure)

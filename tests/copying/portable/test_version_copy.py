@@ -128,7 +128,7 @@ async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clust
     await source.history.tag(KEY, first.version_id, {"k": "v"})
     await target.admin.quotas.set("/bucket", files_max=1, bytes_max=1)
 
-    assert await copy(source, target) == WriteTotals(written=7, written_bytes=2 * len(large) + 10)
+    assert await copy(source, target) == WriteTotals(written=7)
     copied = await describe(target)
     assert copied == await describe(source)
     assert [one.author.name for one in copied[KEY]] == ["app"] * 3
@@ -169,7 +169,7 @@ async def test_versions_avoid_the_positions_of_the_ordinary_history(clusters: Cl
     await write(client, [replace(current, modified_ms=9000)])
     await write(client, [current], current="replace")
     records = [replace(current, modified_ms=1000, is_current=False), current]
-    assert await write(client, records) == WriteTotals(written=1, written_bytes=4, same=1)
+    assert await write(client, records) == WriteTotals(written=1, same=1)
     await assert_history(client, records)
     assert [one.modified_ms for one in (await client.history.list(KEY)).versions] == [3000, 9000, 1000]
 
@@ -261,7 +261,7 @@ async def test_locks_are_strengthened_but_never_weakened(clusters: Clusters) -> 
         VersionObjectLock("compliance", FUTURE_MS - 1),
     ):
         totals = await write(client, [version(1, lock=weaker), version(2, is_current=True, lock=weaker)])
-        assert totals == WriteTotals(same=2, stronger_locks=2)
+        assert totals == WriteTotals(same=2)
 
     for stored in (await history(client)).versions:
         for step in (
@@ -331,7 +331,7 @@ async def test_version_with_full_metadata_is_written_without_its_etag(clusters: 
     many = {str(number): "" for number in range(limits.METADATA_KEYS_MAX)}
     large = {"k": "x" * (limits.METADATA_BYTES_MAX - 1)}
     records = [version(1, etag="e", metadata=many), version(2, etag="e", metadata=large, is_current=True)]
-    assert await write(client, records) == WriteTotals(written=2, written_bytes=8, lost_etags=2)
+    assert await write(client, records) == WriteTotals(written=2, lost_etags=2)
     assert [one.metadata for one in (await history(client)).records] == [many, large]
     assert await write(client, records) == WriteTotals(same=2)
 
