@@ -14,6 +14,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.portable import version_operations
+from raftfs.copying.portable.permissions import is_admin
 from raftfs.copying.portable.version_export import read_histories
 from raftfs.copying.portable.version_plan import (
     Amend,
@@ -369,7 +370,7 @@ class VersionWriter:
         try:
             await self._commit_transaction(self._build_transaction(changes))
         except RaftfsError as error:
-            may_be_source = is_streamed and isinstance(error, errors.Forbidden) and await self._may_write()
+            may_be_source = is_streamed and isinstance(error, errors.Forbidden) and await is_admin(self._client)
             if error.outcome == "unknown" or not (may_be_source or isinstance(error, _VERSION_ERRORS)):
                 raise
             if len(changes) == 1:
@@ -381,10 +382,6 @@ class VersionWriter:
         for change in changes:
             self._count(change)
             change.content = None
-
-    async def _may_write(self) -> bool:
-        grants = (await self._client.auth.whoami()).grants
-        return any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
 
     def _build_transaction(self, changes: Sequence[_Change]) -> Transaction:
         tx = Transaction()

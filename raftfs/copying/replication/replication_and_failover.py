@@ -11,6 +11,7 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.replication import IDENTITY_SEPARATOR
+from raftfs.copying.portable.permissions import is_admin
 from raftfs.copying.replication import advice, snapshots
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.copying.replication.batch import normalize_roots, outermost_paths
@@ -99,8 +100,8 @@ async def follow(
 
 async def _require_admin(cluster: AsyncClient, purpose: str = "change the replication state") -> None:
     """Raise Forbidden up front, rather than on the first change, if the client is no administrator."""
-    me = await cluster.auth.whoami()
-    if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
+    if not await is_admin(cluster):
+        me = await cluster.auth.whoami()
         raise Forbidden(
             f"cannot {purpose}: "
             f"this requires the permission admin:/ at {cluster.options.endpoints[0]}, which {me.name} does not have"
