@@ -77,12 +77,14 @@ class FailedPath(_Response):
 
 
 class LeftOut(_Response):
-    """``count`` things of the kind ``what`` that are not replicated, with the names of the first few."""
+    """``count`` things of the kind ``what`` that are not replicated, with the names of the first few.
+    ``is_expected``: they do not count as skipped, for example because the operator has not selected them."""
 
     what: str
     reason: str
     count: _UInt62 = 1
     examples: list[str] = Field(default_factory=list)
+    is_expected: bool = False
 
 
 class DelayedSetting(_Response):

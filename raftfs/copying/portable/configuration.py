@@ -136,7 +136,7 @@ def select_paths(configuration: Configuration, roots: Sequence[str], omissions: 
             if any(paths.is_inside(record.path, root) for root in roots):
                 inside.append(record)
             elif any(paths.is_inside(root, record.path) for root in roots) and not _is_plain_bucket(section, record):
-                omissions.add(NOUNS[section], "only a part of the directory is copied", record.path)
+                omissions.add(NOUNS[section], "only a part of the directory is copied", record.path, is_expected=True)
         changes[section] = inside
     return configuration.model_copy(update=changes)
 

@@ -42,11 +42,17 @@ class ConfigurationPoller:
     """Reads these sections repeatedly. While they do not change, a read costs one small request and exports nothing."""
 
     def __init__(
-        self, client: AsyncClient, sections: Collection[Section], *, unrequested_reason: str | None = None
+        self,
+        client: AsyncClient,
+        sections: Collection[Section],
+        *,
+        unrequested_reason: str | None = None,
+        is_choice: bool = False,
     ) -> None:
         self._client = client
         self._sections = sections
         self._unrequested_reason = unrequested_reason
+        self._is_choice = is_choice  # the operator has left the other sections out
         self._last: _Export | None = None
 
     async def read(self, omissions: Omissions) -> Configuration:
@@ -97,5 +103,5 @@ class ConfigurationPoller:
             elif section in self._sections:
                 omissions.add(NOUNS[section], "exporting this requires the permission admin:/", count=count)
             elif self._unrequested_reason is not None:
-                omissions.add(NOUNS[section], self._unrequested_reason, count=count)
+                omissions.add(NOUNS[section], self._unrequested_reason, count=count, is_expected=self._is_choice)
         return parse_configuration(fields, omissions)

@@ -165,7 +165,7 @@ async def write_snapshot(client: AsyncClient, snapshot: SnapshotRecord, revision
     """Create a snapshot at this cluster's ``revision``, with its original times, lock and owner, or update these.
     Return False if it was rejected or has expired."""
     if _has_expired(snapshot):
-        omissions.add(NOUNS["snapshots"], HAS_EXPIRED, snapshot.name)
+        omissions.add(NOUNS["snapshots"], HAS_EXPIRED, snapshot.name, is_expected=True)
         return False
     change = Change("snapshots", snapshot.name, None, snapshot.model_copy(update={"revision": revision}))
     return bool(await apply_changes(client, [change], omissions))
@@ -218,7 +218,7 @@ class _Writer:
         name = (await self._client.auth.whoami()).name
         for change in changes:
             if change.key == name and change.old is not None and not _is_same_credential(change.old, change.new):
-                self._omissions.add(NOUNS["tokens"], KEEPS_OWN_TOKEN, name)
+                self._omissions.add(NOUNS["tokens"], KEEPS_OWN_TOKEN, name, is_expected=True)
         return [change for change in changes if change.key != name]
 
     async def _apply_one(self, change: Change) -> None:
@@ -237,12 +237,13 @@ class _Writer:
             self.made.append(change)
 
     def _report(self, change: Change, error: errors.RaftfsError, label: str | None = None) -> None:
-        reason = error.detail
-        if isinstance(error, errors.NotFound | errors.NotADirectory):
-            reason = NO_DIRECTORY
+        lacks_directory = isinstance(error, errors.NotFound | errors.NotADirectory)
+        reason = NO_DIRECTORY if lacks_directory else error.detail
         if change.new is None:
             reason = f"it could not be removed: {reason}"
-        self._omissions.add(NOUNS[change.section], reason, label or change.label)
+        is_suspended = isinstance(change.new, PublicShareRecord) and change.new.suspended
+        is_expected = lacks_directory or (is_suspended and isinstance(error, errors.PreconditionFailed))
+        self._omissions.add(NOUNS[change.section], reason, label or change.label, is_expected=is_expected)
 
     async def _write(self, change: Change) -> None:
         if change.section == "cors_origins":

@@ -11,14 +11,16 @@ OMISSION_EXAMPLES_MAX: Final = 5  # for each reason
 OMISSION_REASONS_MAX: Final = 100  # further ones are counted together
 
 
-class Omission(msgspec.Struct, frozen=True):
+class Omission(msgspec.Struct, frozen=True, omit_defaults=True):
     """``count`` things of one kind that were left out for one ``reason``. ``what`` is the kind, as a singular noun such
-    as "share link". ``examples``: the paths or names of the first few."""
+    as "share link". ``examples``: the paths or names of the first few. ``is_expected``: a standby is complete without
+    them, because that is the operator's choice, or they have no effect at the source."""
 
     what: str
     reason: str
     count: int = 1
     examples: tuple[str, ...] = ()
+    is_expected: bool = False
 
     def __str__(self) -> str:
         """Return a text such as ``7 share links (/a, /b, ...): exporting them requires admin:/``."""
@@ -36,10 +38,12 @@ class Omissions:
         self._by_cause: dict[tuple[str, str], Omission] = {}
         self.extend(found)
 
-    def add(self, what: str, reason: str, example: str | None = None, *, count: int = 1) -> None:
+    def add(
+        self, what: str, reason: str, example: str | None = None, *, count: int = 1, is_expected: bool = False
+    ) -> None:
         """Count something that was left out. Put its path or name into ``example`` rather than into the ``reason``, so
         that equal causes are reported together. A ``count`` of 0 adds nothing."""
-        self.extend([Omission(what, reason, count, () if example is None else (example,))])
+        self.extend([Omission(what, reason, count, () if example is None else (example,), is_expected)])
 
     def extend(self, found: Iterable[Omission]) -> None:
         for omission in found:
@@ -50,9 +54,10 @@ class Omissions:
         reason = new.reason
         if (new.what, reason) not in self._by_cause and len(self._by_cause) >= OMISSION_REASONS_MAX:
             reason = "other reasons"
-        known = self._by_cause.get((new.what, reason)) or Omission(new.what, reason, 0)
+        known = self._by_cause.get((new.what, reason)) or Omission(new.what, reason, 0, is_expected=True)
         examples = tuple(dict.fromkeys(known.examples + new.examples))[:OMISSION_EXAMPLES_MAX]
-        self._by_cause[new.what, reason] = Omission(new.what, reason, known.count + new.count, examples)
+        is_expected = known.is_expected and new.is_expected
+        self._by_cause[new.what, reason] = Omission(new.what, reason, known.count + new.count, examples, is_expected)
 
     def __iter__(self) -> Iterator[Omission]:
         return iter(self._by_cause.values())

@@ -27,7 +27,7 @@ from raftfs.copying.portable.configuration_writer import ROUNDS, SCHEDULE_SETTIN
 from raftfs.copying.portable.denials import denies_reads, find_missing_denials, has_only_denials, only_denials
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication.batch import is_replicated
-from raftfs.copying.replication.extras import ACCESS_POLICIES, COMPLETE, extra_of, not_selected_reason
+from raftfs.copying.replication.extras import ACCESS_POLICIES, COMPLETE, HAS_OWN, extra_of, not_selected_reason
 from raftfs.copying.replication.target import Standby
 from raftfs.errors import StorageFull, TooLarge
 from raftfs.models.configuration import Configuration, LockRecord, Section
@@ -106,7 +106,7 @@ class ConfigurationReplicator:
                 differences = compare(wanted, present)
         await self._update_copies(wanted, present, differences)
         for change in waiting:
-            omissions.add(NOUNS[change.section], WAITS_FOR_FILES, change.label)
+            omissions.add(NOUNS[change.section], WAITS_FOR_FILES, change.label, is_expected=True)
         self.omissions = omissions
         # Versions wait for the object lock that their locks need. Enabling it has them compared.
         unlocked = [one.key for one in waiting if one.section == "locks" and one.old is None]
@@ -164,7 +164,7 @@ class ConfigurationReplicator:
         if sections != self._sections:
             self._sections = sections
             reason = "not selected: use --with all"
-            self._source_poller = ConfigurationPoller(self._source, sections, unrequested_reason=reason)
+            self._source_poller = ConfigurationPoller(self._source, sections, unrequested_reason=reason, is_choice=True)
             self._target_poller = ConfigurationPoller(self._target.client, sections)
             access_sections = [section for section in sections if section in ("settings", *_SHARE_SECTIONS)]
             self._access_poller = ConfigurationPoller(self._source, access_sections)
@@ -184,11 +184,11 @@ class ConfigurationReplicator:
             hides_files = change == ("settings", "ignore_public_acls", 0, 1) and "policies" in self._extras
             if extra is not None and extra not in self._extras and not hides_files:
                 if change.new is not None and not (change.section == "settings" and change.old is None):
-                    omissions.add(NOUNS[change.section], not_selected_reason(extra), change.label)
+                    omissions.add(NOUNS[change.section], not_selected_reason(extra), change.label, is_expected=True)
             elif not self._is_own(change, copies):
                 selected.append(change)
             elif change.new is not None:
-                omissions.add(NOUNS[change.section], "the target has its own with that name", change.label)
+                omissions.add(NOUNS[change.section], HAS_OWN, change.label, is_expected=True)
         return selected
 
     def _is_own(self, change: Change, copies: dict[str, set[str]]) -> bool:
@@ -248,7 +248,7 @@ class ConfigurationReplicator:
             if change.section != "settings" or change.key not in held:
                 ready.append(change)
             elif reached is None:
-                omissions.add(NOUNS["settings"], WAITS_FOR_FILES, change.key)
+                omissions.add(NOUNS["settings"], WAITS_FOR_FILES, change.key, is_expected=True)
         return ready
 
     # Writing
@@ -365,7 +365,8 @@ def _without_shares_of(buckets: Collection[str], wanted: Configuration, omission
     for share in wanted.public_shares:
         applies = share.path == paths.ROOT or any(paths.is_inside(share.path, bucket) for bucket in buckets)
         if applies and share.policy is None:
-            omissions.add(NOUNS["public_shares"], "the target lacks the bucket policy that restricts it", share.path)
+            reason = "the target lacks the bucket policy that restricts it"  # which counts itself, if it is selected
+            omissions.add(NOUNS["public_shares"], reason, share.path, is_expected=True)
         else:
             kept.append(share)
     return wanted.model_copy(update={"public_shares": kept})

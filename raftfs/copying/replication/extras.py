@@ -26,6 +26,7 @@ COMPLETE: Final = "complete"
 asked for any one kind, so it keeps its own bindings, and delays settings that weaken its history."""
 ACCESS_POLICIES: Final = "access-policies"
 """Selected by "tokens", which includes their users."""
+HAS_OWN: Final = "the target has its own with that name"
 
 _EXTRAS_BY_SECTION: Final[dict[Section, str]] = {
     "settings": "settings",

@@ -1,32 +1,19 @@
 """Reports what a standby lacks apart from files. It needs only the standby, so it works when the source is lost."""
 
-from typing import Final
+from collections.abc import Iterable
 
-from raftfs.copying.portable.configuration_writer import HAS_EXPIRED, KEEPS_OWN_TOKEN, NO_DIRECTORY
+import msgspec
+
 from raftfs.copying.portable.omissions import Omission, Omissions
 from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.models.replication import FollowStatus, Lag, LeftOut, Progress
 
-# What is left out by the operator's choice, or has no effect at the source. A standby stores only a reason's text.
-_ACCEPTED_REASONS: Final = (
-    "not selected",
-    "only a part of the directory is copied",
-    "the target has its own with that name",
-    "it waits for files",
-    NO_DIRECTORY,
-    HAS_EXPIRED,
-    "it is older than the files that the target had",
-    KEEPS_OWN_TOKEN,
-    "the target lacks the bucket policy that restricts it",  # which counts itself, unless it is not selected
-    "it was suspended by",
-)
-
 
 def count_missing(status: FollowStatus) -> int:
     """Return the number of files, versions and configuration records that a standby should have, but could not get."""
     progress = status.progress or Progress()
-    records = sum(one.count for one in progress.configuration if not one.reason.startswith(_ACCEPTED_REASONS))
+    records = sum(one.count for one in progress.configuration if not one.is_expected)
     return count_skipped_files(status.failures) + count_skipped_files(progress.missing_versions) + records
 
 
@@ -42,24 +29,26 @@ def list_left_out(status: FollowStatus) -> Omissions:
     """Return the versions, locks and configuration of the source that a standby is known to lack. The ``status`` must
     have been read by an administrator. Skipped files are in ``status.failures``."""
     omissions = Omissions()
+
+    def add_unknown_histories(directories: Iterable[str], reason: str) -> None:
+        for path in directories:
+            omissions.add("version history", reason, path)
+
     marker = status.marker
     progress = status.progress
     if marker is None or marker.is_returning:
         return omissions
     if progress is None:
-        reason = "use admin:/ to see what the target lacks"
-        omissions.extend(_unknown_histories(marker.paths, reason))
+        add_unknown_histories(marker.paths, "use admin:/ to see what the target lacks")
         return omissions
-
     cursor = VersionCursor.of(marker)
     if cursor is None:
-        reason = "old versions are not copied yet"
-        omissions.extend(_unknown_histories(marker.paths, reason))
+        add_unknown_histories(marker.paths, "old versions are not copied yet")
     else:
-        omissions.extend(_unknown_histories([*progress.uncompared], "old versions and locks are not compared yet"))
+        add_unknown_histories(progress.uncompared, "old versions and locks are not compared yet")
         if cursor.revision < (marker.revision or 0):
             reason = f"locks and permanent deletions after revision {cursor.revision} are not compared yet"
-            omissions.extend(_unknown_histories(marker.paths, reason))
+            add_unknown_histories(marker.paths, reason)
     for one in progress.missing_versions:
         omissions.add("version", one.reason, one.path, count=one.files)
     for one in progress.surplus_versions:
@@ -68,15 +57,15 @@ def list_left_out(status: FollowStatus) -> Omissions:
     for name, setting in progress.delayed_settings.items():
         reason = "it weakens the history, so it is delayed by a week: set it on the target to apply it now"
         omissions.add("cluster setting", reason, f"{name}={setting.value}")
-    omissions.extend(Omission(one.what, one.reason, one.count, tuple(one.examples)) for one in progress.configuration)
+    omissions.extend(map(to_omission, progress.configuration))
     return omissions
 
 
 def to_left_out(omissions: Omissions) -> list[LeftOut]:
     """Return omissions as JSON models, in an order that does not depend on when they were found."""
-    found = [LeftOut(what=one.what, reason=one.reason, count=one.count, examples=[*one.examples]) for one in omissions]
+    found = [LeftOut(**msgspec.structs.asdict(one)) for one in omissions]
     return sorted(found, key=lambda one: (one.what, one.reason))
 
 
-def _unknown_histories(directories: list[str], reason: str) -> list[Omission]:
-    return [Omission("version history", reason, 1, (path,)) for path in directories]
+def to_omission(stored: LeftOut) -> Omission:
+    return msgspec.convert(stored.model_dump(), Omission)

@@ -14,7 +14,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.configuration_writer import write_snapshot
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.replication.extras import not_selected_reason
+from raftfs.copying.replication.extras import HAS_OWN, not_selected_reason
 from raftfs.copying.replication.files.contents import SourceReader
 from raftfs.copying.replication.files.step import ReplicationStep, undo_unpublished_changes
 from raftfs.copying.replication.target import Standby
@@ -61,7 +61,7 @@ class SnapshotReplicator:
     def omissions(self) -> Omissions:
         found = Omissions(one for failures in self._failures.values() for one in failures)
         for name in self._unselected:
-            found.add("scheduled snapshot", not_selected_reason("scheduled-snapshots"), name)
+            found.add("scheduled snapshot", not_selected_reason("scheduled-snapshots"), name, is_expected=True)
         return found
 
     async def list_selected(self) -> list[SnapshotEntry]:
@@ -104,11 +104,12 @@ class SnapshotReplicator:
         target, failures = self._target, self._failures[entry.name]
         if entry.scheduled:
             if present is None and entry.revision < (target.marker.revision or 0):
-                failures.add("scheduled snapshot", "it is older than the files that the target had", entry.name)
+                reason = "it is older than the files that the target had"
+                failures.add("scheduled snapshot", reason, entry.name, is_expected=True)
             elif present is None:
                 await self._create_snapshot(entry, None)
         elif present is not None and entry.name not in target.status.copied.snapshots:
-            failures.add("snapshot", "the target has its own with that name", entry.name)
+            failures.add("snapshot", HAS_OWN, entry.name, is_expected=True)
         else:
             # Record it first: after an interruption, an unrecorded copy would count as the standby's own.
             await self._record_snapshot_state(entry.name, entry.revision)
@@ -143,7 +144,7 @@ class SnapshotReplicator:
                 if present is not None or await write_snapshot(target.client, unlocked, revision, Omissions()):
                     what = "snapshot lock"
             for rejection in rejections:
-                failures.add(what, rejection.reason, entry.name)
+                failures.add(what, rejection.reason, entry.name, is_expected=rejection.is_expected)
         if target.status.is_hidden:
             await undo_unpublished_changes(target, marker)
 

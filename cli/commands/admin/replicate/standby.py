@@ -19,7 +19,6 @@ from raftfs_cli.commands.admin.replicate.reports import (
 from raftfs_cli.terminal import exit_codes, output
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.copying import replication as following
-lazy from raftfs.copying.portable.omissions import Omission
 lazy from raftfs.copying.replication import (
     FailbackChange,
     FollowStatus,
@@ -35,7 +34,7 @@ lazy from raftfs.copying.replication import (
     switch_over,
 )
 lazy from raftfs.copying.replication.failback.record import require_merged
-lazy from raftfs.copying.replication.left_out import to_left_out
+lazy from raftfs.copying.replication.left_out import to_left_out, to_omission
 lazy from raftfs.models.replication import LagReport
 
 type _Client = AsyncClient  # in a field, it would be imported with the dataclass
@@ -94,7 +93,7 @@ class SourceAndStandby:
     async def _show_failback(self, marker: Marker) -> FollowStatus:
         progress = (await read_status(self.target)).progress
         unmerged = [] if progress is None else progress.unmerged
-        lines = [f"NOT merged: {Omission(one.what, one.reason, one.count, tuple(one.examples))}" for one in unmerged]
+        lines = [f"NOT merged: {to_omission(one)}" for one in unmerged]
         return await self._show_state(marker, *lines, unmerged=unmerged)
 
     async def _show_state(self, marker: Marker, *more: str, **fields: object) -> FollowStatus:
