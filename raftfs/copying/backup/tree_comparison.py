@@ -1,11 +1,12 @@
 """Compares a tree in a backup with a tree in a cluster."""
 
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Generator
+from contextlib import aclosing, closing
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from blake3 import blake3
+from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -15,6 +16,7 @@ from raftfs.common import buckets, paths
 from raftfs.common.disk.file_attributes import MTIME
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
+from raftfs.models.configuration import PathRecord
 
 
 class Root(NamedTuple):
@@ -30,6 +32,21 @@ class Root(NamedTuple):
         rest = paths.relative_to(path, self.top)
         return paths.join(self.target, rest) if rest else self.target
 
+    def entries(self, tree: Generator[EntryLine]) -> Generator[EntryLine]:
+        """Yield the entries at and below ``top``, which are consecutive, with the paths that they are restored to."""
+        is_inside = False
+        with closing(tree):
+            for line in tree:
+                if (path := self.relocate(line.path)) is not None:
+                    is_inside = True
+                    yield replace(line, path=path)
+                elif is_inside:
+                    return
+
+    def records[Record: PathRecord](self, records: list[Record] | None) -> list[Record]:
+        """Return the records at and below ``top``, with the paths that they are restored to."""
+        return [one.model_copy(update={"path": path}) for one in records or () if (path := self.relocate(one.path))]
+
 
 @dataclass(frozen=True, slots=True)
 class BackupClusterPair:
@@ -40,36 +57,27 @@ class BackupClusterPair:
     in_cluster: TreeEntry | None
 
 
-class _RelocatedLine(NamedTuple):
-    """An entry of a backup, and the ``path`` in the cluster that it is restored to."""
-
-    path: str
-    line: EntryLine
-
-
 async def current_tree(client: AsyncClient) -> RemoteTree:
     return RemoteTree(client, await client.revision())
 
 
 async def pair_with_cluster(
-    lines: Iterator[EntryLine], root: Root, cluster: RemoteTree
+    lines: Generator[EntryLine], top: str, cluster: RemoteTree
 ) -> AsyncGenerator[BackupClusterPair]:
-    """Pair the backup's entries at and below ``root.top`` with the cluster's at and below ``root.target``."""
+    """Pair the ``Root.entries`` of a backup with the cluster's entries at and below ``top``."""
+
+    async def read_backup() -> AsyncGenerator[EntryLine]:
+        with closing(lines):
+            for line in lines:
+                yield line
+
     async with (
-        aclosing(_relocate(lines, root)) as in_backup,
-        aclosing(cluster.entries(root.target)) as in_cluster,
+        aclosing(read_backup()) as in_backup,
+        aclosing(cluster.entries(top)) as in_cluster,
         aclosing(pair_by_path(in_backup, in_cluster)) as pairs,
     ):
-        async for path, relocated, entry in pairs:
-            line = None if relocated is None else relocated.line
-            yield BackupClusterPair(path, line, entry)
-
-
-async def _relocate(lines: Iterator[EntryLine], root: Root) -> AsyncGenerator[_RelocatedLine]:
-    for line in lines:
-        path = root.relocate(line.path)
-        if path is not None:
-            yield _RelocatedLine(path, line)
+        async for pair in pairs:
+            yield BackupClusterPair(*pair)
 
 
 async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision: StoreRevision | None) -> bool:

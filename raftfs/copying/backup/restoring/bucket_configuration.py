@@ -11,7 +11,7 @@ from raftfs.copying.backup.gaps import OUTSIDE_BUCKET
 from raftfs.copying.backup.tree_comparison import Root
 from raftfs.copying.portable.configuration import NOUNS
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.models.configuration import Configuration, HistoryPolicyRecord, PathRecord, Section
+from raftfs.models.configuration import Configuration, HistoryPolicyRecord, Section
 from raftfs.models.lifecycle import LifecycleRule
 
 SURROUNDING_SECTIONS: Final[tuple[Section, ...]] = ("settings", "history_policies", "rules", "public_shares", "quotas")
@@ -25,8 +25,8 @@ def bucket_configuration(
     other paths of the ``cluster``, and nothing that publishes."""
     whole = contents.configuration
     # The configuration was read a moment after the tree, so it can lack the bucket.
-    found_buckets = _relocate(whole.buckets, root) or _relocate([build_bucket_record(line, Omissions())], root)
-    policies = _relocate(whole.history_policies, root)
+    found_buckets = root.records(whole.buckets) or root.records([build_bucket_record(line, Omissions())])
+    policies = root.records(whole.history_policies)
     inherited = _root_policy(whole)
     if inherited not in (None, _root_policy(cluster)) and all(one.path != root.target for one in policies):
         policies.append(inherited.model_copy(update={"path": root.target}))
@@ -37,15 +37,11 @@ def bucket_configuration(
                 omissions.add(NOUNS[section], OUTSIDE_BUCKET, record.path)
     return Configuration(
         buckets=found_buckets,
-        locks=_relocate(whole.locks, root),
+        locks=root.records(whole.locks),
         history_policies=policies,
-        rules=_relocate(whole.rules, root),
-        quotas=_relocate(whole.quotas, root),
+        rules=root.records(whole.rules),
+        quotas=root.records(whole.quotas),
     )
-
-
-def _relocate[Record: PathRecord](records: list[Record] | None, root: Root) -> list[Record]:
-    return [one.model_copy(update={"path": path}) for one in records or () if (path := root.relocate(one.path))]
 
 
 def _root_policy(configuration: Configuration) -> HistoryPolicyRecord | None:

@@ -6,8 +6,8 @@ only after everything else has been restored.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, closing
+from collections.abc import AsyncGenerator, Generator, Iterator
+from contextlib import aclosing
 
 from msgspec.structs import replace
 
@@ -102,15 +102,9 @@ class CompleteRestore(ABC):
 
     # The scope in the backup, with the paths of the target
 
-    def _entries(self) -> Iterator[EntryLine]:
-        is_inside = False
-        with closing(self._contents.entries()) as lines:
-            for line in lines:
-                if (path := self._root.relocate(line.path)) is not None:
-                    is_inside = True
-                    yield replace(line, path=path, public=line.public and self._publishes)
-                elif is_inside:
-                    return
+    def _entries(self) -> Generator[EntryLine]:
+        for line in self._root.entries(self._contents.entries()):
+            yield replace(line, public=line.public and self._publishes)
 
     def _all_histories(self) -> Iterator[list[VersionLine]]:
         for history in self._contents.histories():
@@ -211,7 +205,7 @@ class CompleteRestore(ABC):
         self._failed.add(failure.path, failure.error)
 
     def _iter_pairs(self, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
-        return pair_with_cluster(self._entries(), Root(self._root.target, self._root.target), cluster)
+        return pair_with_cluster(self._entries(), self._root.target, cluster)
 
     async def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
         """Yield the history of each path of the scope, in the backup and in the cluster."""

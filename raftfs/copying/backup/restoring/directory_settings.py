@@ -92,13 +92,13 @@ class SettingsRestorer:
         self._omissions = omissions
         self._object_lock = job.object_lock
         self._without_lock = job.why_no_locks
-        self._policy_paths = {one.path for one in contents.configuration.history_policies or ()}
+        self._policy_paths = {path for path, _ in self._select(contents.configuration.history_policies)}
         self._new_directories = set[str]()  # those with a history policy
         self.notes: list[str] = []
 
     def preview(self, pair: BackupClusterPair) -> None:
         """Take note of an entry that is about to be restored. An existing directory keeps its history policy."""
-        if pair.in_cluster is None and pair.in_backup is not None and pair.in_backup.path in self._policy_paths:
+        if pair.in_cluster is None and pair.path in self._policy_paths:
             self._new_directories.add(pair.path)
 
     def locked_files(self) -> Iterator[tuple[str, VersionLine]]:

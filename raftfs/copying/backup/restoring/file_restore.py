@@ -6,7 +6,7 @@ restored, so an interrupted restore can be resumed by running it again.
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, aclosing, closing, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Final, TypeAlias
 
 from raftfs import limits
@@ -322,12 +322,10 @@ class FileRestore:
             isinstance(pair.in_backup, DirectoryLine) and bool(own_metadata(pair.path, pair.in_cluster.metadata))
         )
 
-    async def _iter_pairs(self, root: Root, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
-        with closing(self._contents.entries(self._snapshot_revision)) as lines:
-            tree = (line.with_current_mtime() if isinstance(line, DirectoryLine) else line for line in lines)
-            async with aclosing(pair_with_cluster(tree, root, cluster)) as pairs:
-                async for pair in pairs:
-                    yield pair
+    def _iter_pairs(self, root: Root, cluster: RemoteTree) -> AsyncGenerator[BackupClusterPair]:
+        lines = root.entries(self._contents.entries(self._snapshot_revision))
+        tree = (line.with_current_mtime() if isinstance(line, DirectoryLine) else line for line in lines)
+        return pair_with_cluster(tree, root.target, cluster)
 
 
 async def _iter_batches(pairs: AsyncIterator[BackupClusterPair]) -> AsyncGenerator[_Batch]:
