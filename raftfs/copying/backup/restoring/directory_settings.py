@@ -5,12 +5,11 @@ what a directory already has. Every step can be repeated."""
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftfs import limits
-from raftfs.client import AsyncClient, Transaction
+from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
-from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.request import IS_EXACT_COPY
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, Versioning
@@ -27,60 +26,6 @@ from raftfs.models.configuration import HistoryPolicyRecord, LockRecord, PathRec
 _KEPT: Final = "the directory keeps its own, which differs from the backup's"
 
 
-class _Bucket(NamedTuple):
-    """The ``line`` of a directory that is restored as a bucket, and the cluster's directory at that path, if any."""
-
-    line: DirectoryLine
-    present: TreeEntry | None
-
-
-class BucketSettingsRestorer:
-    """A bucket that exists keeps its configuration."""
-
-    def __init__(self, client: AsyncClient, omissions: Omissions) -> None:
-        self._client = client
-        self._omissions = omissions
-        self._buckets: dict[str, _Bucket] = {}
-
-    def preview(self, path: str, line: DirectoryLine, present: TreeEntry | None) -> None:
-        """Take note of a directory that is about to be restored to ``path``."""
-        if not buckets.is_bucket_path(path) or not buckets.reserved_part(line.metadata):
-            return
-        self._buckets[path] = _Bucket(line, present)
-
-    async def restore(self) -> None:
-        """Create the buckets that have a configuration."""
-        for path, bucket in self._buckets.items():
-            if not (settings := await self._settings_to_add(path, bucket)):
-                continue
-            tx = Transaction()
-            tx.mkdir(path, exist_ok=True)
-            tx.set_metadata(path, settings)
-            await self._client._commit(tx)
-            await self._client.set_metadata(path, settings)  # a transaction ignores them if the directory exists
-
-    async def _settings_to_add(self, path: str, bucket: _Bucket) -> dict[str, str | None]:
-        present = {} if bucket.present is None else bucket.present.metadata
-        settings: dict[str, str | None] = {}
-        for name, key in buckets.SETTING_KEYS.items():
-            wanted = bucket.line.metadata.get(key)
-            if not wanted or wanted == present.get(key):
-                continue
-            if bucket.present is not None:
-                self._omissions.add("bucket setting", _KEPT, f"{name} of {path}")
-                continue
-            try:
-                value = buckets.decode_setting(bucket.line.metadata, name)
-            except MalformedSetting:
-                self._omissions.add("bucket setting", "it is malformed", f"{name} of {path}")
-                continue
-            if name == "versioning":  # the backup's toggles are revisions of another cluster
-                settings |= Versioning().switched(value, await self._client.revision()).encode()
-            else:
-                settings[key] = wanted
-        return settings
-
-
 class SettingsRestorer:
     """Restores the settings of the directories in ``roots``, and the locks of their current files."""
 
@@ -94,12 +39,53 @@ class SettingsRestorer:
         self._without_lock = job.why_no_locks
         self._policy_paths = {path for path, _ in self._select(contents.configuration.history_policies)}
         self._new_directories = set[str]()  # those with a history policy
+        self._buckets: list[BackupClusterPair] = []  # those that have settings in the backup
         self.notes: list[str] = []
 
     def preview(self, pair: BackupClusterPair) -> None:
         """Take note of an entry that is about to be restored. An existing directory keeps its history policy."""
         if pair.in_cluster is None and pair.path in self._policy_paths:
             self._new_directories.add(pair.path)
+        line = pair.in_backup
+        if (
+            isinstance(line, DirectoryLine)
+            and buckets.is_bucket_path(pair.path)
+            and buckets.reserved_part(line.metadata)
+        ):
+            self._buckets.append(pair)
+
+    async def create_buckets(self) -> None:
+        """Create the buckets that have settings. One that exists keeps its own."""
+        for pair in self._buckets:
+            if not (settings := await self._settings_to_add(pair)):
+                continue
+            tx = Transaction()
+            tx.mkdir(pair.path, exist_ok=True)
+            tx.set_metadata(pair.path, settings)
+            await self._client._commit(tx)
+            await self._client.set_metadata(pair.path, settings)  # a transaction ignores them if the directory exists
+
+    async def _settings_to_add(self, bucket: BackupClusterPair) -> dict[str, str | None]:
+        assert bucket.in_backup is not None
+        metadata = bucket.in_backup.metadata
+        settings: dict[str, str | None] = {}
+        for name, key in buckets.SETTING_KEYS.items():
+            if not metadata.get(key):
+                continue
+            if bucket.in_cluster is not None:
+                if metadata[key] != bucket.in_cluster.metadata.get(key):
+                    self._omissions.add("bucket setting", _KEPT, f"{name} of {bucket.path}")
+                continue
+            try:
+                value = buckets.decode_setting(metadata, name)
+            except MalformedSetting:
+                self._omissions.add("bucket setting", "it is malformed", f"{name} of {bucket.path}")
+                continue
+            if name == "versioning":  # the backup's toggles are revisions of another cluster
+                settings |= Versioning().switched(value, await self._client.revision()).encode()
+            else:
+                settings[key] = metadata[key]
+        return settings
 
     def locked_files(self) -> Iterator[tuple[str, VersionLine]]:
         """Yield the current files that have a lock, each with the path to which it is restored."""

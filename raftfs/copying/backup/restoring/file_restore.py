@@ -23,7 +23,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.chunk_reader import BackupFileBody
 from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.copying.backup.pin import pinned_revision
-from raftfs.copying.backup.restoring.directory_settings import BucketSettingsRestorer, SettingsRestorer
+from raftfs.copying.backup.restoring.directory_settings import SettingsRestorer
 from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.version_restore import warn_of_compliance_mode
 from raftfs.copying.backup.tree_comparison import (
@@ -69,7 +69,6 @@ class FileRestore:
         self._is_admin = is_admin
         self.omissions = Omissions()  # not those of the job: only the files were requested
         self._batch_permits = asyncio.Semaphore(limits.CLIENT_BATCHES_AT_ONCE)
-        self._buckets = BucketSettingsRestorer(job.client, self.omissions)
         self._settings = SettingsRestorer(job, roots, self.omissions)
         self._locked_directories = set[str]()  # the cluster's directories with object lock, whose metadata is kept
         self._has_directory_times = False
@@ -144,7 +143,6 @@ class FileRestore:
     def _take_note_of(self, pair: BackupClusterPair, item: EntryLine) -> None:
         self._settings.preview(pair)
         if isinstance(item, DirectoryLine):
-            self._buckets.preview(pair.path, item, pair.in_cluster)
             self._has_directory_times |= MTIME in item.metadata
         else:
             self._files += 1
@@ -171,7 +169,7 @@ class FileRestore:
         # Applications may have stored the lost cluster's revisions as ETags, and as the version IDs of older gateways.
         if self._is_admin and self._has_version_ids and await self._client.revision() < self._contents.info.revision:
             await skip_counters(self._client, self._contents.counters)
-        await self._buckets.restore()
+        await self._settings.create_buckets()
 
     async def _restore_subtree(self, root: Root, revision: StoreRevision, tally: Tally) -> None:
         pairs = self._iter_pairs(root, RemoteTree(self._client, revision))
