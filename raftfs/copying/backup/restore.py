@@ -22,7 +22,7 @@ from raftfs.copying.backup.arguments import check_client, check_source
 from raftfs.copying.backup.gaps import WITHOUT_HISTORY, WITHOUT_SECRETS
 from raftfs.copying.backup.restoring.bucket_scope import BucketScope
 from raftfs.copying.backup.restoring.cluster_scope import ClusterScope
-from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, restore_access
+from raftfs.copying.backup.restoring.configuration_restore import omit_secrets, restore_configuration
 from raftfs.copying.backup.restoring.file_restore import FileRestore
 from raftfs.copying.backup.restoring.job import Existing, RestoreJob
 from raftfs.copying.backup.restoring.public_access import describe_left_private
@@ -130,7 +130,7 @@ async def restore_secrets(
     await require_served_format(client)
     if not await permissions.is_admin(client):
         raise Forbidden("restoring secrets requires admin:/", outcome="not_applied")
-    job.notes += await restore_access(client, secrets, job.omissions)
+    await restore_configuration(job, secrets)
     return job.finish().notes
 
 

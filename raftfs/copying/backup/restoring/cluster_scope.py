@@ -17,10 +17,7 @@ from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, Fi
 from raftfs.copying.backup.gaps import CREATED_LATER, WITHOUT_HISTORY, WITHOUT_LOCK
 from raftfs.copying.backup.progress_snapshots import UNFINISHED_RESTORE, UNFINISHED_SNAPSHOTS
 from raftfs.copying.backup.restoring.complete_restore import CompleteRestore
-from raftfs.copying.backup.restoring.configuration_restore import (
-    describe_revived_access,
-    restore_access,
-)
+from raftfs.copying.backup.restoring.configuration_restore import restore_configuration
 from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.public_access import describe_exposure
 from raftfs.copying.backup.restoring.tree_replay import TreeReplay
@@ -241,10 +238,9 @@ class ClusterScope(CompleteRestore):
         configuration = self._configuration
         access = self._secrets or select_sections(configuration, ADMIN_SECTIONS)
         # These come first, because quotas and shares refer to the tokens that own them.
-        self._job.notes += await restore_access(self._client, access, self._omissions)
+        await restore_configuration(self._job, access)
         rest = select_sections(configuration, [one for one in SECTIONS if one not in ADMIN_SECTIONS])
-        made = await write_configuration(self._client, rest, self._omissions, replace=self._is_unfinished)
-        self._job.notes += describe_revived_access(made)
+        await restore_configuration(self._job, rest, replace=self._is_unfinished)
 
     async def _finish(self) -> None:
         await self._delete_snapshot(UNFINISHED_RESTORE)

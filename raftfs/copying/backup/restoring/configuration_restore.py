@@ -1,36 +1,32 @@
-"""Restores credentials, and describes the configuration that a restore has revived, paused or left out."""
+"""Writes the configuration of a complete restore, and describes what it has revived, paused or left out."""
 
 import shlex
 from collections import defaultdict
-from collections.abc import Sequence
 
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.common import paths
 from raftfs.common.wording import plural
 from raftfs.copying.backup.archive.contents import BackupContents
-from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, Change
+from raftfs.copying.backup.restoring.job import RestoreJob
+from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.models.configuration import Configuration
 
 
-async def restore_access(client: AsyncClient, secrets: Configuration, omissions: Omissions) -> list[str]:
-    """Add the credentials, share links and bindings that the cluster lacks, and return notes that name them. Those that
-    it has stay, because its own gateways and monitoring may be using them."""
-    return describe_revived_access(await write_configuration(client, secrets, omissions, replace=False))
-
-
-def describe_revived_access(changes: Sequence[Change]) -> list[str]:
+async def restore_configuration(job: RestoreJob, wanted: Configuration, *, replace: bool = False) -> None:
+    """Write the records that the cluster lacks, and name those that grant access in the notes. Without ``replace``,
+    those that it has stay, because its own gateways and monitoring may be using them."""
     labels = defaultdict[str, list[str]](list)
-    for change in changes:
+    for change in await write_configuration(job.client, wanted, job.omissions, replace=replace):
         if change.section in ACCESS_SECTIONS:
             labels[change.section].append(change.label)
-    return [
-        f"restored {plural(len(names), NOUNS[section])} ({_list_some(names)}): revoke again any that were revoked "
-        "after the backup"
-        for section, names in labels.items()
-    ]
+    for section, names in labels.items():
+        job.notes.append(
+            f"restored {plural(len(names), NOUNS[section])} ({_list_some(names)}): revoke again any that were revoked "
+            "after the backup"
+        )
 
 
 async def describe_paused_rules(client: AsyncClient, top: str) -> list[str]:
