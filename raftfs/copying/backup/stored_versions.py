@@ -13,7 +13,6 @@ from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import FileLine, VersionLine
 from raftfs.copying.backup.archive.store import Source
 from raftfs.copying.backup.arguments import check_source
-from raftfs.copying.backup.restoring.version_restore import as_version
 from raftfs.errors import NotFound
 
 
@@ -87,7 +86,7 @@ def _iter_histories(contents: BackupContents, top: str) -> Iterator[list[Version
     """Yield each current file, and then the histories that have more. These include their current files again."""
     for line in contents.entries():
         if isinstance(line, FileLine) and paths.is_inside(line.path, top):
-            yield [as_version(line)]
+            yield [line.as_version()]
     for history in contents.histories():
         if paths.is_inside(history[0].path, top):
             yield history

@@ -135,6 +135,9 @@ class FileLine(_Line, frozen=True, tag="file"):
             author=self.author,
         )
 
+    def as_version(self) -> VersionLine:
+        return VersionLine(self.record(), self.chunks)
+
 
 class VersionLine(_Line, frozen=True, tag="version"):
     """A version or a delete marker. These lines are in the byte order of their paths, and oldest first for each path.

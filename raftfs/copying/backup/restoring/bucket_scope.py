@@ -4,7 +4,7 @@ The cluster has other data and other writers, and it can still have old versions
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import aclosing
 from typing import Final
 
@@ -20,11 +20,7 @@ from raftfs.copying.backup.restoring import bucket_configuration
 from raftfs.copying.backup.restoring.complete_restore import CompleteRestore
 from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.public_access import describe_exposure
-from raftfs.copying.backup.restoring.version_restore import (
-    add_history,
-    as_version,
-    report_lost_etags,
-)
+from raftfs.copying.backup.restoring.version_restore import BackupWriter
 from raftfs.copying.backup.tree_comparison import (
     BackupClusterPair,
     Mismatches,
@@ -35,8 +31,9 @@ from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import prepare_for_data, skip_counters, write_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_export import export_versions
+from raftfs.copying.portable.version_plan import CurrentFiles
 from raftfs.copying.portable.version_writer import VersionWriter, WriteFailure
-from raftfs.copying.portable.versions import DirectoryRecord, VersionRecord
+from raftfs.copying.portable.versions import DirectoryRecord
 from raftfs.errors import AlreadyExists, Conflict
 from raftfs.models.configuration import Configuration
 
@@ -161,17 +158,11 @@ class BucketScope(CompleteRestore):
             )
 
     async def _restore_current_files(self, tally: Tally) -> None:
-        def count(path: str, records: Sequence[VersionRecord]) -> None:
-            tally.add(path, sum(record.size for record in records), len(records))
-
         chunks = self._contents.chunks
         has_old_versions = await self._has_old_versions()
-        async with VersionWriter(
-            self._client,
-            current="replace" if self._job.existing == "replace" else "add",
-            on_failure=self._note_failure_of_file,
-            on_done=count,
-            concurrency=self._job.concurrency,
+        current: CurrentFiles = "replace" if self._job.existing == "replace" else "add"
+        async with BackupWriter(
+            self._job, current=current, on_failure=self._note_failure_of_file, tally=tally
         ) as writer:
             for line in self._entries():
                 if not isinstance(line, FileLine):
@@ -180,10 +171,9 @@ class BucketScope(CompleteRestore):
                 if has_old_versions and (fault := await run_in_thread(chunks.find_fault, line.chunks)):
                     self._failed.add(line.path, fault)
                 else:
-                    await add_history(writer, chunks, line.path, [as_version(line)])
+                    await writer.add_lines(line.path, [line.as_version()])
         self._job.written += writer.totals.written + writer.totals.updated
         self._job.same += writer.totals.same
-        report_lost_etags(writer, self._omissions)
 
     async def _has_old_versions(self) -> bool:
         async with aclosing(export_versions(self._client, self._root.target)) as histories:
@@ -201,7 +191,7 @@ class BucketScope(CompleteRestore):
                 yield history
         for line in self._entries() if skipped else ():
             if isinstance(line, FileLine) and line.path in skipped and line.version_id is not None:
-                yield [_as_noncurrent(as_version(line))]
+                yield [_as_noncurrent(line.as_version())]
 
     async def _count_versions(self) -> int:
         surplus = await super()._count_versions()

@@ -21,12 +21,7 @@ from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, Ver
 from raftfs.copying.backup.gaps import NOT_KEPT, WITHOUT_HISTORY
 from raftfs.copying.backup.restoring.configuration_restore import describe_paused_rules
 from raftfs.copying.backup.restoring.job import RestoreJob
-from raftfs.copying.backup.restoring.version_restore import (
-    add_history,
-    lock_in_force,
-    report_lost_etags,
-    warn_of_compliance_mode,
-)
+from raftfs.copying.backup.restoring.version_restore import BackupWriter, lock_in_force, warn_of_compliance_mode
 from raftfs.copying.backup.tree_comparison import (
     BackupClusterPair,
     Root,
@@ -146,19 +141,14 @@ class CompleteRestore(ABC):
 
     async def _restore_histories(self) -> None:
         """Add the noncurrent versions and the markers beneath the current files, and lock all versions."""
-        async with VersionWriter(
-            self._client,
-            current="keep",
-            locks=self._with_locks,
-            on_failure=self._note_failure,
-            concurrency=self._job.concurrency,
+        async with BackupWriter(
+            self._job, current="keep", locks=self._with_locks, on_failure=self._note_failure
         ) as writer:
             for history in self._histories_to_add():
                 path = history[0].path
                 if path in self._failed.errors:  # its current file is missing, and must not become an old version
                     history = [line for line in history if not line.record.is_current]
-                await add_history(writer, self._contents.chunks, path, history)
-        report_lost_etags(writer, self._omissions)
+                await writer.add_lines(path, history)
         if not (self._job.history and self._with_locks):
             await run_in_thread(self._report_unwanted_parts)
 

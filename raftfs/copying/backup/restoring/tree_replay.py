@@ -20,12 +20,11 @@ from raftfs.copying.backup.archive.format_1 import build_bucket_record
 from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, EntryLine, FileLine
 from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.public_access import select_denials
-from raftfs.copying.backup.restoring.version_restore import add_history, as_version, report_lost_etags
+from raftfs.copying.backup.restoring.version_restore import BackupWriter
 from raftfs.copying.portable.configuration_writer import prepare_for_data, write_configuration, write_snapshot
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_plan import CurrentFiles
-from raftfs.copying.portable.version_writer import VersionWriter, WriteFailure
-from raftfs.copying.portable.versions import VersionRecord
+from raftfs.copying.portable.version_writer import WriteFailure
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models.configuration import Configuration, SnapshotRecord
 
@@ -36,10 +35,10 @@ class TreeReplay:
     """``on_failure`` receives the files of the current tree that cannot be written."""
 
     def __init__(self, job: RestoreJob, on_failure: Callable[[WriteFailure], None]) -> None:
+        self._job = job
         self._client = job.client
         self._contents = job.contents
         self._omissions = job.omissions
-        self._concurrency = job.concurrency
         self._on_failure = on_failure
         self._failed: dict[str, WriteFailure] = {}  # the paths at which the cluster differs from the last tree
 
@@ -62,12 +61,9 @@ class TreeReplay:
             await self._remove_outdated_entries(previous, self._contents.header.revision)
 
     async def restore_current_tree(self, tally: Tally) -> None:
-        def count(path: str, records: Sequence[VersionRecord]) -> None:
-            tally.add(path, sum(record.size for record in records), len(records))
-
         # Without snapshots, whatever the cluster has instead of a file was written by another client.
         current: CurrentFiles = "replace" if self._contents.snapshots.bases else "advance"
-        await self._write(self._contents.entries, current, self._on_failure, count)
+        await self._write(self._contents.entries, current, self._on_failure, tally)
 
     def _note_failure(self, failure: WriteFailure) -> None:
         self._failed[failure.path] = failure
@@ -92,14 +88,11 @@ class TreeReplay:
         read: Callable[[], Iterable[EntryLine]],
         current: CurrentFiles,
         on_failure: Callable[[WriteFailure], None],
-        on_done: Callable[[str, Sequence[VersionRecord]], None] | None = None,
+        tally: Tally | None = None,
     ) -> None:
         """Write the directories, then the configuration of buckets, on which version IDs depend, then the files."""
-        new_writer = partial(
-            VersionWriter, self._client, current=current, on_failure=on_failure, concurrency=self._concurrency
-        )
         bucket_lines = []
-        async with new_writer() as writer:
+        async with BackupWriter(self._job, on_failure=on_failure) as writer:
             for line in read():
                 if isinstance(line, DirectoryLine):
                     # Its bucket has no public access block yet. The flag comes with the directory's final times.
@@ -107,13 +100,12 @@ class TreeReplay:
                     if buckets.is_bucket_path(line.path):
                         bucket_lines.append(line)
         await self._configure_buckets(bucket_lines)
-        async with new_writer(on_done=on_done) as writer:
+        async with BackupWriter(self._job, current=current, on_failure=on_failure, tally=tally) as writer:
             for line in bucket_lines:  # configuring them has changed their times and authors
                 await writer.add_directory(line.record())
             for line in read():
                 if isinstance(line, FileLine):
-                    await add_history(writer, self._contents.chunks, line.path, [as_version(line)])
-        report_lost_etags(writer, self._omissions)
+                    await writer.add_lines(line.path, [line.as_version()])
 
     async def _configure_buckets(self, lines: list[DirectoryLine]) -> None:
         """Give the buckets the settings in these lines, except for their final versioning, which cannot be removed
@@ -130,11 +122,11 @@ class TreeReplay:
     async def _remove_outdated_entries(self, older: int | None, newer: int) -> None:
         """Remove the entries that the tree ``newer`` lacks, or has with another type."""
         directories = []
-        async with VersionWriter(self._client, current="replace", concurrency=self._concurrency) as writer:
+        async with BackupWriter(self._job, current="replace") as writer:
             for old, new in self._contents.snapshots.transitions(older, newer):
                 self._failed.pop(new.path, None)
                 if not isinstance(new, FileLine) and any(isinstance(line, FileLine) for line in old):
-                    await add_history(writer, self._contents.chunks, new.path, [])
+                    await writer.add_lines(new.path, [])
                 if not isinstance(new, DirectoryLine) and any(isinstance(line, DirectoryLine) for line in old):
                     directories.append(new.path)
         directories.reverse()  # children first
