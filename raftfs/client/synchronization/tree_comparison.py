@@ -78,10 +78,10 @@ class PathPair[Left: _HasPath, Right: _HasPath](NamedTuple):
 
 
 async def pair_by_path[Left: _HasPath, Right: _HasPath](
-    lefts: AsyncIterator[Left], rights: AsyncIterator[Right]
+    lefts: AsyncIterator[Left], rights: AsyncIterator[Right], order: Callable[[str], str] = paths.tree_order_key
 ) -> AsyncGenerator[PathPair[Left, Right]]:
     """Yield one pair for each path that is in either tree (a merge join). Both inputs must be sorted by
-    ``paths.tree_order_key``, and so is the result: a directory is directly followed by all its descendants."""
+    ``order``, and so is the result. By default, a directory is directly followed by all its descendants."""
     left = await anext(lefts, None)
     right = await anext(rights, None)
     while left is not None and right is not None:
@@ -89,7 +89,7 @@ async def pair_by_path[Left: _HasPath, Right: _HasPath](
             yield PathPair(left.path, left, right)
             left = await anext(lefts, None)
             right = await anext(rights, None)
-        elif paths.tree_order_key(left.path) < paths.tree_order_key(right.path):
+        elif order(left.path) < order(right.path):
             yield PathPair(left.path, left, None)
             left = await anext(lefts, None)
         else:

@@ -14,6 +14,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.download import open_download_with_entry
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
+from raftfs.client.synchronization.tree_comparison import pair_by_path
 from raftfs.common.bucket_versions import VersionSelector
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.paths import normalize
@@ -145,18 +146,9 @@ async def pair_histories(
     left: AsyncIterator[KeyHistory], right: AsyncIterator[KeyHistory]
 ) -> AsyncGenerator[tuple[KeyHistory, KeyHistory]]:
     """Join two exports by path. The side that lacks a path gets an empty history."""
-    one = await anext(left, None)
-    other = await anext(right, None)
-    while one is not None or other is not None:
-        path = min(each.path for each in (one, other) if each is not None)
-        first = second = KeyHistory(path, [])
-        if one is not None and one.path == path:
-            first = one
-            one = await anext(left, None)
-        if other is not None and other.path == path:
-            second = other
-            other = await anext(right, None)
-        yield first, second
+    async with aclosing(pair_by_path(left, right, order=str)) as pairs:
+        async for path, one, other in pairs:
+            yield one or KeyHistory(path, []), other or KeyHistory(path, [])
 
 
 async def read_version(client: AsyncClient, version: StoredVersion) -> bytes | SeekableBody:
