@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.api.chunk_lists import chunks_with_offsets
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, pair_by_path
 from raftfs.common import buckets, paths
 from raftfs.common.disk.file_attributes import MTIME
 from raftfs.common.revisions import StoreRevision
-from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine, FileLine
+from raftfs.copying.backup.archive.manifest import DirectoryLine, EntryLine
 from raftfs.models.configuration import PathRecord
 
 
@@ -81,8 +83,7 @@ async def pair_with_cluster(
 
 
 async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision: StoreRevision | None) -> bool:
-    """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's. Content
-    is compared by chunk digests, or by reading the data if the chunk boundaries differ."""
+    """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's."""
     item, existing = pair.in_backup, pair.in_cluster
     if item is None or existing is None or isinstance(item, DirectoryLine) != (existing.type == "directory"):
         return False
@@ -94,9 +95,7 @@ async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision:
         return False
     if existing.metadata != item.metadata and existing.metadata != item.record().stored_metadata:
         return False
-    if [chunk.length for chunk in item.chunks] == [length for _, length in existing.chunks]:
-        return [chunk.digest for chunk in item.chunks] == [digest for digest, _ in existing.chunks]
-    return await _has_same_content(client, pair.path, item, revision)
+    return await has_same_data(client, existing, revision, [(one.digest, one.length) for one in item.chunks])
 
 
 async def describe_conflict(client: AsyncClient, pair: BackupClusterPair, revision: StoreRevision | None) -> str | None:
@@ -118,13 +117,16 @@ async def describe_conflict(client: AsyncClient, pair: BackupClusterPair, revisi
     return None
 
 
-async def _has_same_content(client: AsyncClient, path: str, item: FileLine, revision: StoreRevision | None) -> bool:
-    at = 0
-    for chunk in item.chunks:
-        data = await client.read(path, start=at, stop=at + chunk.length, at=revision)
+async def has_same_data(
+    client: StoreCalls, file: TreeEntry, revision: StoreRevision | None, chunks: list[tuple[str, int]]
+) -> bool:
+    """Compare a file with chunks that add up to its size: by their digests, or by its data if the boundaries differ."""
+    if [length for _, length in chunks] == [length for _, length in file.chunks]:
+        return chunks == file.chunks
+    for chunk in chunks_with_offsets(chunks):
+        data = await client.read(file.path, start=chunk.start, stop=chunk.start + chunk.length, at=revision)
         if blake3(data).hexdigest() != chunk.digest:
             return False
-        at += chunk.length
     return True
 
 

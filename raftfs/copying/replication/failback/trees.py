@@ -2,12 +2,10 @@
 
 from typing import NamedTuple
 
-from blake3 import blake3
-
 from raftfs.client import AsyncClient
-from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry
+from raftfs.copying.backup.tree_comparison import has_same_data
 from raftfs.copying.replication.files.etags import is_same_except_etag, with_etag_of
 
 
@@ -55,11 +53,4 @@ async def is_same_ignoring_chunking(new: TreeEntry, tree: RemoteTree, theirs: Tr
         return False
     if new.content_type != theirs.content_type or new.metadata != theirs.metadata:
         return False
-    if [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:
-        return False  # the boundaries are equal, so the digests differ
-    for chunk in chunks_with_offsets(new.chunks):
-        stop = chunk.start + chunk.length
-        data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, at=tree.revision)
-        if blake3(data).hexdigest() != chunk.digest:
-            return False
-    return True
+    return await has_same_data(tree.client, theirs, tree.revision, new.chunks)
