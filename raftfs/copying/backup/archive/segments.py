@@ -6,7 +6,7 @@ twice, because a single corrupt object would otherwise make all backups unusable
 """
 
 import zlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from blake3 import blake3
@@ -33,17 +33,6 @@ _PATHS_PER_SEGMENT: Final = (64, 64 * 128)  # on average, by height
 _SEGMENT_BYTES_MAX: Final = 256 * 1024  # unless its last line exceeds this
 
 
-class SectionOrder(NamedTuple):
-    is_tree_order: bool
-
-    @classmethod
-    def of(cls, section: SectionName) -> SectionOrder:
-        return cls(section in ("tree", "snapshot"))
-
-    def key(self, path: str) -> str:
-        return paths.tree_order_key(path) if self.is_tree_order else path
-
-
 class PlacedLine(NamedTuple):
     """A line with the ``first`` and the ``last`` path that it covers."""
 
@@ -68,16 +57,17 @@ def _read_placed_lines(directory: BackupDirectory, segment: SegmentLine) -> list
 class _RangeCursor:
     """Compares lines with the changed paths. The first path of the lines must never decrease."""
 
-    def __init__(self, changed: ChangedPaths, order: SectionOrder) -> None:
-        self._order = order
-        self._ranges = changed.ranges(is_tree_order=order.is_tree_order)
+    def __init__(self, changed: ChangedPaths, section: SectionName) -> None:
+        is_tree_order = section in ("tree", "snapshot")
+        self.key: Callable[[str], str] = paths.tree_order_key if is_tree_order else str  # sorts the section's paths
+        self._ranges = changed.ranges(is_tree_order=is_tree_order)
         self._current = next(self._ranges, None)
 
     def find_overlap(self, placed: PlacedLine) -> KeyRange | None:
-        first = self._order.key(placed.first)
+        first = self.key(placed.first)
         while self._current is not None and self._current.stop <= first:
             self._current = next(self._ranges, None)
-        if self._current is None or self._order.key(placed.last) < self._current.start:
+        if self._current is None or self.key(placed.last) < self._current.start:
             return None
         return self._current
 
@@ -88,7 +78,7 @@ def read_changed_lines(
     """Yield the lines of a section whose paths are ``changed``. Raises CorruptSegment."""
     if not segments:
         return
-    ranges = _RangeCursor(changed, SectionOrder.of(segments[0].section))
+    ranges = _RangeCursor(changed, segments[0].section)
     stack = [PlacedLine(one.first, one.last, one) for one in reversed(segments)]
     while stack:
         placed = stack.pop()
@@ -122,8 +112,7 @@ class SectionWriter:
     ) -> None:
         self._target = target
         self._section: Final = section
-        self._order = SectionOrder.of(section)
-        self._ranges = _RangeCursor(changed, self._order)
+        self._ranges = _RangeCursor(changed, section)
         self._remaining = [PlacedLine(one.first, one.last, one) for one in reversed(base)]  # the next one is last
         self._open = [_OpenSegment(section, height) for height in range(len(_PATHS_PER_SEGMENT))]
         self._finished: list[SegmentLine] = []
@@ -135,7 +124,7 @@ class SectionWriter:
         """Add lines with their paths, which must be among the changed ones, and in the order of the section."""
         for path, line in lines:
             if self._remaining:
-                self._copy_base(self._order.key(path))
+                self._copy_base(self._ranges.key(path))
             self._advance_to(path)
             for part in split_long_line(line):
                 self._append(0, PlacedLine(path, path, part))
@@ -150,7 +139,7 @@ class SectionWriter:
 
     def _copy_base(self, stop: str | None) -> None:
         """Copy the unchanged lines whose keys are below ``stop``."""
-        while self._remaining and (stop is None or self._order.key(self._remaining[-1].first) < stop):
+        while self._remaining and (stop is None or self._ranges.key(self._remaining[-1].first) < stop):
             placed = self._remaining.pop()
             changed = self._ranges.find_overlap(placed)
             if changed is None:
@@ -166,7 +155,7 @@ class SectionWriter:
                 self._remaining += reversed(_read_placed_lines(self._target, placed.line))
 
     def _is_within(self, placed: PlacedLine, changed: KeyRange) -> bool:
-        return changed.start <= self._order.key(placed.first) and self._order.key(placed.last) < changed.stop
+        return changed.start <= self._ranges.key(placed.first) and self._ranges.key(placed.last) < changed.stop
 
     def _can_reuse(self, segment: SegmentLine) -> bool:
         """A segment must start where a new one would. The last one has ended only because nothing followed."""

@@ -6,10 +6,10 @@ A full comparison is the case in which the whole tree counts as changed. In both
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, closing
 from dataclasses import dataclass
-from typing import BinaryIO, Final, TypeAlias
+from typing import BinaryIO, Final
 
 import msgspec
 
@@ -53,8 +53,6 @@ from raftfs.errors import CorruptData, Diverged, InvalidRequest, NotFound, Prune
 from raftfs.models import Bookmark
 from raftfs.models.configuration import SnapshotRecord
 
-_Lines: TypeAlias = list[tuple[str, BodyLine]]  # each with its path
-
 _OLD_BASE: Final = "the previous backup has an older format"
 _DIVERGED: Final = "the store was rolled back or replaced"
 _UNSEALED: Final = "a backup was interrupted, or the backup directory was modified or copied"
@@ -96,7 +94,6 @@ class BackupRun:
         self._file = file
         self._options = options
         self._saver = ChunkSaver(client, target, catalog, options.concurrency)
-        self._tally = Tally(options.report, None, 0)
         self._omissions = Omissions()
         self._revision = StoreRevision(0)
         self._recipients: list[str] = []  # of the secrets that were saved
@@ -113,7 +110,7 @@ class BackupRun:
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.history.bookmark()
             self._parent = await find_base_backup(self._client, earlier)
-            name, head = await self._build_header(cluster_id, mark, cursor, earlier, self._parent)
+            name, head = await self._build_header(cluster_id, mark, cursor)
             writer = ManifestWriter(self._file, head)
             try:
                 await self._back_up_everything(writer)
@@ -135,26 +132,20 @@ class BackupRun:
             full_reason=self._full_reason if earlier and not self._options.full else "",
         )
 
-    async def _build_header(
-        self,
-        cluster_id: str,
-        mark: Bookmark,
-        cursor: str,
-        earlier: list[EarlierBackup],
-        base: EarlierBackup | None,
-    ) -> tuple[str, HeaderLine]:
+    async def _build_header(self, cluster_id: str, mark: Bookmark, cursor: str) -> tuple[str, HeaderLine]:
         """Return the name and the header of the new backup."""
+        earlier = self._earlier
         now_ms = time.time_ns() // 1_000_000
         if earlier and now_ms // 1000 == earlier[0].header.created_ms // 1000:
             # Within a second, names sort by their revision as text, which must be of the same history.
-            sorts_last = base is earlier[0] and str(self._revision) >= str(earlier[0].header.revision)
+            sorts_last = self._parent is earlier[0] and str(self._revision) >= str(earlier[0].header.revision)
             if not sorts_last:
                 await asyncio.sleep(1)
                 now_ms += 1000
         name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
         history = ""
-        if base is not None:
-            history = base.header.history
+        if self._parent is not None:
+            history = self._parent.header.history
         elif earlier:  # the store has diverged
             history = name
         return name, HeaderLine(
@@ -250,7 +241,6 @@ class BackupRun:
     async def _write_sections(self, base: BaseBackup | None, snapshots: list[SnapshotRecord]) -> list[BodyLine]:
         """Return the manifest lines for the tree, the versions and the snapshots. Raises CorruptSegment."""
         omissions = Omissions()
-        self._tally = Tally(self._options.report, None, 0)
         with closing(ChangedPaths()) as changed:
             export = None
             if base is not None and not self._full_reason:
@@ -266,7 +256,7 @@ class BackupRun:
             tree = open_section("tree")
             versions = open_section("versions")
             rechecks = open_section("rechecks")
-            await self._back_up_tree(export.entries(changed), tree.add)
+            await self._back_up_tree(export.entries(changed), tree)
             version_backup = VersionBackup(export, self._saver, versions, rechecks, omissions)
             await version_backup.add(changed, wants_former=self._options.former_versions)
             lines: list[BodyLine] = []
@@ -281,22 +271,21 @@ class BackupRun:
         self._omissions.extend(omissions)
         return lines
 
-    async def _back_up_tree(self, pages: AsyncGenerator[list[TreeEntry]], write: Callable[[_Lines], None]) -> None:
+    async def _back_up_tree(self, pages: AsyncGenerator[list[TreeEntry]], tree: SectionWriter) -> None:
         """Add each page to the backup: first its data, then its manifest lines."""
+        tally = Tally(self._options.report, None, 0)
         async with aclosing(pages):
             async for entries in pages:
                 if not entries:
                     continue
                 files = [FileData(one.path, self._revision, one.chunks, one.data, one.offset) for one in entries]
                 await self._saver.save(files)
-                await run_in_thread(self._write_lines, entries, write)
+                await run_in_thread(self._write_lines, entries, tree)
                 size = sum(length for entry in entries for _, length in entry.chunks)
-                self._tally.add(entries[-1].path, size, sum(one.type == "file" and not one.more for one in entries))
+                tally.add(entries[-1].path, size, sum(one.type == "file" and not one.more for one in entries))
 
-    def _write_lines(self, entries: list[TreeEntry], write: Callable[[_Lines], None]) -> None:
-        lines: _Lines = []
+    def _write_lines(self, entries: list[TreeEntry], tree: SectionWriter) -> None:
         for entry in entries:
             chunks = self._saver.locate(entry.chunks)
             line = ChunksLine(chunks, entry.more) if entry.offset else build_entry_line(entry, chunks)
-            lines.append((entry.path, line))
-        write(lines)
+            tree.add([(entry.path, line)])
