@@ -30,15 +30,14 @@ async def revision_time_ms(source: AsyncClient, revision: StoreRevision) -> int 
     return None
 
 
-async def require_revision_in_history(
-    source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
-) -> None:
-    """Raise Diverged unless the source has ``revision`` on ``timeline`` or, if that is None, at ``time_ms``."""
-    now = await source.history.bookmark(Bookmark(revision=revision, timeline=timeline))
-    if timeline is None and (found_ms := await revision_time_ms(source, revision)) is not None:
-        if found_ms > (time_ms or 0):
+async def require_revision_in_history(source: AsyncClient, marker: Marker) -> None:
+    """Raise Diverged unless the source has the marker's revision on its timeline or, without one, at its time."""
+    revision = marker.revision or StoreRevision(0)
+    now = await source.history.bookmark(Bookmark(revision=revision, timeline=marker.timeline))
+    if marker.timeline is None and (found_ms := await revision_time_ms(source, revision)) is not None:
+        if found_ms > (marker.time_ms or 0):
             raise Diverged.at(revision, now.revision)
-        if found_ms != time_ms:  # the source's clock was set back, or this is another cluster
+        if found_ms != marker.time_ms:  # the source's clock was set back, or this is another cluster
             raise Unavailable(
                 f"the timestamp of revision {revision} at the source has changed: verifying the source again"
             )
@@ -57,28 +56,26 @@ async def has_marker_revision(cluster: AsyncClient, marker: Marker) -> bool:
     return marker.time_ms is not None and await revision_time_ms(cluster, marker.revision) == marker.time_ms
 
 
-async def events_after(
-    source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
-) -> AsyncGenerator[list[WatchEvent]]:
-    """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
-    while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
+async def events_after(source: AsyncClient, marker: Marker) -> AsyncGenerator[list[WatchEvent]]:
+    """Yield the events after the marker's revision, and an empty list every few seconds while idle. Raises Pruned,
+    Diverged if the source has lost changes, and the errors of a watch."""
+    reached = marker.model_copy()
     while True:
-        await require_revision_in_history(source, revision, time_ms, timeline)
-        async with aclosing(
-            source._watch_until_disconnect(paths.ROOT, Bookmark(revision=revision, timeline=timeline))
-        ) as stream:
+        await require_revision_in_history(source, reached)
+        position = Bookmark(revision=reached.revision or 0, timeline=reached.timeline)
+        async with aclosing(source._watch_until_disconnect(paths.ROOT, position)) as stream:
             async for _, events in stream:
                 if events:
-                    revision, time_ms, timeline = events[-1].revision, events[-1].time_ms, events[-1].timeline
+                    reached.revision = events[-1].revision
+                    reached.time_ms = events[-1].time_ms
+                    reached.timeline = events[-1].timeline
                 yield events
         await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
 
 async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision) -> AsyncGenerator[WatchEvent]:
     """Yield the events after the marker's revision, up to ``goal``. Raises the errors of ``events_after``."""
-    async with aclosing(
-        events_after(source, marker.revision or StoreRevision(0), marker.time_ms, marker.timeline)
-    ) as stream:
+    async with aclosing(events_after(source, marker)) as stream:
         async for events in stream:
             for event in events:
                 if event.revision <= goal:

@@ -229,7 +229,7 @@ class StandbyReplicator(Replicator[StandbyEnrollment]):
         target = self._target
         marker = target.marker
         if not self._accepts_loss and marker.revision is not None:
-            await feed.require_revision_in_history(reader.source, marker.revision, marker.time_ms, marker.timeline)
+            await feed.require_revision_in_history(reader.source, marker)
         # The interrupted update may need a since-deleted file that does not fit, or a revision lost in a rollback.
         may_resume = not self._must_compare and not self._is_full
         if may_resume and marker.goal is not None and marker.goal <= await reader.source.revision():
@@ -317,8 +317,7 @@ class StandbyReplicator(Replicator[StandbyEnrollment]):
         reached = target.marker.revision or StoreRevision(0)  # the marker lags behind while only other paths change
         saved_s = time.monotonic()  # when the marker was last saved
         checked_s = -math.inf  # when the standby's marker and settings were last read; at once in the first round
-        ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)
-        stream = feed.read_ahead(ahead, lambda: self._versions.has_backlog)
+        stream = feed.read_ahead(feed.events_after(reader.source, target.marker), lambda: self._versions.has_backlog)
         async with aclosing(stream), self._lock_matcher.replicating_locks():
             async for events in stream:
                 is_check_due = time.monotonic() > checked_s + limits.LAG_REPORT_S / 2

@@ -140,7 +140,7 @@ class _BucketReplicator(Replicator[BucketEnrollment]):
         the source's events name, or the whole tree if the events cannot be used."""
         source, marker = self._reader.source, self.record.marker
         if not self._accepts_loss and marker.revision is not None:
-            await feed.require_revision_in_history(source, marker.revision, marker.time_ms, marker.timeline)
+            await feed.require_revision_in_history(source, marker)
         start_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
         async with pinned_revision(source) as goal:
             bookmark = await source._bookmark_at(goal, None if self._accepts_loss else marker.bookmark)
@@ -203,9 +203,8 @@ class _BucketReplicator(Replicator[BucketEnrollment]):
             await self._save_marker()
 
     async def _stream_source_changes(self, until: StoreRevision | None) -> None:
-        marker = self.record.marker
         checked_s = time.monotonic()
-        ahead = feed.events_after(self._reader.source, marker.bookmark.revision, marker.time_ms, marker.timeline)
+        ahead = feed.events_after(self._reader.source, self.record.marker)
         async with aclosing(feed.read_ahead(ahead)) as stream:
             async for events in stream:
                 await self._apply_events(events)
