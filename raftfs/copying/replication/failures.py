@@ -12,11 +12,9 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftfs import limits
-from raftfs.client import AsyncClient
 from raftfs.common import paths
 from raftfs.common.backoff import Backoff
 from raftfs.copying.replication.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated
-from raftfs.copying.replication.unreadable_chunks import unreadable_chunk_digests
 from raftfs.errors import InvalidPath
 from raftfs.models import Change
 from raftfs.models.replication import FailedPath
@@ -129,14 +127,14 @@ def count_skipped_files(entries: Iterable[FailedPath] | None) -> int:
 class SkippedFileRetrySchedule:
     """Exponential backoff for retrying all skipped files. An earlier replicator's failures are due immediately."""
 
-    def __init__(self, source: AsyncClient) -> None:
-        self._source = source
+    def __init__(self, unreadable_chunks: set[str]) -> None:
+        self._unreadable_chunks = unreadable_chunks
         self._due_s = 0.0
         self._backoff = Backoff(SKIPPED_FILE_RETRY_S_MIN, limits.SKIPPED_FILE_RETRY_S_MAX)
 
     def is_due(self, failed: Collection[object]) -> bool:
         if not failed:
-            unreadable_chunk_digests(self._source).clear()
+            self._unreadable_chunks.clear()
             self._backoff.reset()
             self.restart_backoff_timer()
         return time.monotonic() >= self._due_s

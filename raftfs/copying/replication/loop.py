@@ -29,7 +29,7 @@ class Replicator[E: Enrollment](ABC):
         self.enrollment = enrollment
         self._accepts_loss = accepts_loss
         self._reporter = LagReporter(reader.source, enrollment)
-        self._retries = SkippedFileRetrySchedule(reader.source)
+        self._retries = SkippedFileRetrySchedule(reader.unreadable)
         self._takes_over = False  # from any replicator that holds the lease
         self._until: StoreRevision | None = None  # the source revision at which a limited run ends
 

@@ -204,7 +204,8 @@ class StandbyReplicator(Replicator[StandbyEnrollment]):
                     "the clusters have no common revision: all files of both are kept, including those that one "
                     "of them deleted. Repeat any deletion of files or versions on the promoted cluster"
                 )
-            remainder = await failback.merge_files(reader._replace(source=target.client), selection, report)
+            own_files = SourceReader(target.client, reader.limiter, reader.jobs)
+            remainder = await failback.merge_files(own_files, selection, report)
             # The standby has the originals of the snapshots that were replicated before the failover.
             at_source = {one.name: one.revision for one in await reader.source.snapshots.list()}
             copies = {one: at_source.get(one, 0) for one in source.copied.snapshots}

@@ -3,7 +3,8 @@ older version of a file, only the missing chunks are transferred."""
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -20,12 +21,12 @@ from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.thread_pool import to_thread
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter
-from raftfs.copying.replication.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunk_digests
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 
 _RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel
 _RUNS_MAX: Final = 2000  # per file, so that one transaction can reference them all
 _PROBE_TIMEOUT_S: Final = 1.0
+_UNREADABLE_CHUNKS_MAX: Final = 100_000
 
 UNREADABLE_ERRORS: Final = (ChunkUnavailable, CorruptData)
 """Errors raised when the source is available but cannot read a particular file."""
@@ -41,26 +42,29 @@ def unreadable_file_message(error: RaftfsError) -> str:
     )
 
 
-class SourceReader(NamedTuple):
+@dataclass(frozen=True)
+class SourceReader:
     """Reads file contents from ``source`` within a bandwidth limit. Callers run up to ``jobs`` requests at a time."""
 
     source: AsyncClient
     limiter: BandwidthLimiter
     jobs: int
+    unreadable: set[str] = field(default_factory=set)
+    """The digests of the chunks that could not be read. A client retries such a read until its deadline, as a replica
+    may come back. After the first failure, a probe with a shorter timeout saves waiting that long for each file."""
 
     async def read_chunk(self, path: str, revision: StoreRevision, chunk: ChunkWithOffset) -> bytes:
         """Read and verify a chunk of a file. Raises ChunkUnavailable, or CorruptData on a digest mismatch."""
-        unreadable = unreadable_chunk_digests(self.source)
         try:
-            if unreadable:
+            if self.unreadable:
                 await self._probe_chunk(path, revision, chunk)
             await self.limiter.wait(chunk.length)
             data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, at=revision)
         except ChunkUnavailable:
-            if len(unreadable) < UNREADABLE_CHUNKS_MAX:
-                unreadable.add(chunk.digest)
+            if len(self.unreadable) < _UNREADABLE_CHUNKS_MAX:
+                self.unreadable.add(chunk.digest)
             raise
-        unreadable.discard(chunk.digest)
+        self.unreadable.discard(chunk.digest)
         digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await to_thread(blake3, data)
         if digest.hexdigest() != chunk.digest:
             raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
@@ -70,9 +74,8 @@ class SourceReader(NamedTuple):
         self, path: str, revision: StoreRevision, chunks: Iterable[ChunkWithOffset]
     ) -> None:
         """Raise ChunkUnavailable if a previously unreadable chunk is still unreadable, before any data is sent."""
-        known = unreadable_chunk_digests(self.source)
         for chunk in chunks:
-            if chunk.digest in known:
+            if chunk.digest in self.unreadable:
                 await self._probe_chunk(path, revision, chunk)
 
     async def _probe_chunk(self, path: str, revision: StoreRevision, chunk: ChunkWithOffset) -> None:
