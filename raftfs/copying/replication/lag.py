@@ -115,14 +115,6 @@ async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient |
     return lag
 
 
-async def has_caught_up(source: AsyncClient, marker: Marker, revision: StoreRevision) -> bool:
-    """Return True if a target with this marker has all changes up to ``revision``. Raises like ``measure_lag``."""
-    if marker.revision is None:
-        return False
-    lag = await measure_lag(source, marker)
-    return marker.revision >= revision or not lag.revisions
-
-
 def report_name(name: str, identity: str | None) -> str:
     """Return the name of a target in the lag reports of its source, which may have several targets with one name."""
     return name if identity is None else f"{name}{IDENTITY_SEPARATOR}{identity[:_IDENTITY_CHARACTERS]}"

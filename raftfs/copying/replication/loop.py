@@ -13,7 +13,7 @@ from raftfs.copying.replication import advice
 from raftfs.copying.replication.enrollment import Enrollment
 from raftfs.copying.replication.failures import SkippedFileRetrySchedule
 from raftfs.copying.replication.files.contents import SourceReader
-from raftfs.copying.replication.lag import LagReporter, has_caught_up
+from raftfs.copying.replication.lag import LagMeter, LagReporter
 from raftfs.copying.replication.retry_loop import retry, run_with_lease
 from raftfs.errors import Conflict, Diverged, Forbidden, LeaseHeld, Unavailable
 
@@ -112,7 +112,10 @@ class Replicator[E: Enrollment](ABC):
     async def _has_reached_final_revision(self) -> bool:
         if self._until is None or self.enrollment.marker is None:
             return False
-        return await has_caught_up(self._reader.source, await self.enrollment.verify(), self._until)
+        marker = await self.enrollment.verify()
+        if marker.revision is None:
+            return False
+        return marker.revision >= self._until or not (await LagMeter(self._reader.source).measure(marker)).revisions
 
     async def _run_with_lease(self, *, seize: bool) -> None:
         enrollment = self.enrollment
