@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 from raftfs.client.checksums import PART_CHECKSUMS_KEY, PARTS_KEY
 from raftfs.common.buckets import NULL_ID
-from raftfs.copying.migration.objects import ObjectReader, active_lock
+from raftfs.copying.migration.objects import ObjectReader
 from raftfs.copying.migration.pairing import KeyPair
 from raftfs.copying.portable.version_writer import match_versions
-from raftfs.copying.portable.versions import StoredVersion, VersionObjectLock, VersionRecord
+from raftfs.copying.portable.versions import StoredVersion, VersionRecord
 
 
 class KeyMatch(NamedTuple):
@@ -86,14 +86,14 @@ def different_attributes(wanted: VersionRecord, stored: VersionRecord, *, with_l
     if wanted.is_current:
         pairs["ACL"] = (wanted.public, stored.public)
     if with_locks:
-        pairs["lock"] = (active_lock(wanted.lock), active_lock(stored.lock))
+        pairs["lock"] = (wanted.active_lock, stored.active_lock)
     return [name for name, (one, other) in pairs.items() if one != other]
 
 
 def is_lock_stronger(stored: VersionRecord, wanted: VersionRecord) -> bool:
     """Return True if a copy has some protection that the source's version lacks."""
-    old = active_lock(stored.lock) or VersionObjectLock()
-    new = active_lock(wanted.lock) or VersionObjectLock()
+    old = stored.active_lock
+    new = wanted.active_lock
     return (
         (old.legal_hold and not new.legal_hold)
         or (old.retain_until_ms or 0) > (new.retain_until_ms or 0)

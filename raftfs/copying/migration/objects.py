@@ -21,7 +21,6 @@ from raftfs.copying.migration.listing import ListedVersion, malformed_response, 
 from raftfs.copying.migration.report import IMPORTER, ImportRun
 from raftfs.copying.migration.settings import NOT_ENCRYPTED, SourceBucket
 from raftfs.copying.migration.source import SourceError, SourceResponse
-from raftfs.copying.portable.version_plan import active_part
 from raftfs.copying.portable.version_writer import Content
 from raftfs.copying.portable.versions import VersionObjectLock, VersionRecord
 from raftfs.interfaces.s3.operations.objects import parse_tagging
@@ -103,7 +102,7 @@ class ObjectReader:
         return (
             attributes.user_metadata_and_tags(metadata) == attributes.user_metadata_and_tags(stored.metadata)
             and _content_type(headers) == stored.content_type
-            and (lock == active_lock(stored.lock) or not self._bucket.has_locks)
+            and ((lock or VersionObjectLock()) == stored.active_lock or not self._bucket.has_locks)
         )
 
     async def exists(self, key: str, version_id: str | None) -> bool:
@@ -260,7 +259,7 @@ class ObjectReader:
             if mode.upper() not in lock_headers.MODES:
                 raise malformed_response(f"{mode!r} is not a retention mode")
             lock = replace(lock, mode=lock_headers.MODES[mode.upper()], retain_until_ms=parse_time_ms(date))
-        return active_lock(lock)
+        return lock.active_part()  # a retention that has ended is not imported
 
     async def _request(
         self,
@@ -319,12 +318,6 @@ class _ObjectBody(SeekableBody):
             self._hasher.update(data)
             if self._checked_bytes == self.size and self._hasher.digest() != digest.value:
                 raise errors.CorruptData(f"the data that the source returns does not match its {digest.name}")
-
-
-def active_lock(lock: VersionObjectLock | None) -> VersionObjectLock | None:
-    """Return what still protects a version. A retention that has ended is not imported."""
-    active = active_part(lock, int(time.time() * 1000))
-    return None if active == VersionObjectLock() else active
 
 
 def version_query(version_id: str | None) -> dict[str, str]:

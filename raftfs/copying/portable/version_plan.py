@@ -62,13 +62,12 @@ Step = WriteCurrent | RemoveCurrent | UpdateCurrent | Insert | Amend
 
 
 class PlanOptions(NamedTuple):
-    """See ``VersionWriter``. ``revision``: one that the cluster has reached. ``now_ms``: for ended retentions."""
+    """See ``VersionWriter``. ``revision``: one that the cluster has reached."""
 
     current: CurrentFiles
     deletes_others: bool
     locks: bool
     revision: int
-    now_ms: int
 
 
 @dataclass(slots=True)
@@ -346,8 +345,8 @@ class KeyPlanner:
         """Return what the copy lacks of the record's lock, if anything."""
         if not self._options.locks or record.is_partial:
             return None
-        wanted = active_part(record.lock, self._options.now_ms)
-        present = active_part(copy.lock, self._options.now_ms)
+        wanted = record.active_lock
+        present = copy.active_lock
         is_shorter = (wanted.retain_until_ms or 0) < (present.retain_until_ms or 0)
         is_weaker = is_shorter or (present.mode == "compliance" and wanted.mode != "compliance")
         legal_hold = wanted.legal_hold > present.legal_hold
@@ -358,13 +357,6 @@ class KeyPlanner:
     def _fail(self, number: int | None, detail: str) -> None:
         if number not in self._failed:
             self._plan.failures.append((number, Conflict(detail, outcome="not_applied")))
-
-
-def active_part(lock: VersionObjectLock | None, now_ms: int) -> VersionObjectLock:
-    """Return a lock without a retention that has ended."""
-    if lock is None:
-        return VersionObjectLock()
-    return lock if (lock.retain_until_ms or 0) > now_ms else VersionObjectLock(legal_hold=lock.legal_hold)
 
 
 def metadata_for_copy(record: VersionRecord, copy: VersionRecord) -> dict[str, str]:

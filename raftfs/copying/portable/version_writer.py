@@ -170,7 +170,7 @@ class VersionWriter:
             )
         self.totals = WriteTotals()
         self._client = client
-        self._options = PlanOptions(current, deletes_others, locks, revision=0, now_ms=0)
+        self._options = PlanOptions(current, deletes_others, locks, revision=0)
         self._on_failure = on_failure
         self._on_done = on_done
         self._commit = commit or client._commit
@@ -314,12 +314,11 @@ class VersionWriter:
         found = await read_histories(self._client, [key.path for key in unknown], chunks=chunks, positions=positions)
         if not self._options.revision and any(len(key.records) > 1 for key in keys):
             self._options = self._options._replace(revision=await self._client.revision())
-        options = self._options._replace(now_ms=int(time.time() * 1000))
         plans = []
         for key in keys:
             present = key.present or found[key.path]
             key.present = None
-            plans.append(KeyPlanner(key.records, present, options, key.failed, key.undeletable).plan())
+            plans.append(KeyPlanner(key.records, present, self._options, key.failed, key.undeletable).plan())
         return plans
 
     def _finish(self, key: _Key) -> None:

@@ -1,5 +1,6 @@
 """The description of files, their versions and directories, without the revisions and inodes of any cluster."""
 
+import time
 from typing import NamedTuple
 
 import msgspec
@@ -18,6 +19,12 @@ class VersionObjectLock(msgspec.Struct, frozen=True, omit_defaults=True):
     mode: RetentionMode | None = None
     retain_until_ms: int | None = None
     legal_hold: bool = False
+
+    def active_part(self) -> VersionObjectLock | None:
+        """Return the lock without a retention that has ended, or None if it protects nothing."""
+        if (self.retain_until_ms or 0) > time.time_ns() // 1_000_000:
+            return self
+        return VersionObjectLock(legal_hold=True) if self.legal_hold else None
 
 
 class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -50,6 +57,11 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     """The BLAKE3 digest and the length of each chunk, if known. The writer does not need them."""
     is_partial: bool = False
     """True if the content type, metadata, public flag and lock are unknown until the data is read, as in a listing."""
+
+    @property
+    def active_lock(self) -> VersionObjectLock:
+        """What still protects the version, which may be nothing."""
+        return (self.lock and self.lock.active_part()) or VersionObjectLock()
 
     @property
     def stored_etag(self) -> str:

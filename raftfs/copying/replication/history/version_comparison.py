@@ -15,9 +15,8 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.portable.version_export import read_histories, read_version
-from raftfs.copying.portable.version_plan import active_part
 from raftfs.copying.portable.version_writer import Content, VersionWriter, WriteFailure, match_versions
-from raftfs.copying.portable.versions import KeyHistory, StoredVersion, VersionRecord
+from raftfs.copying.portable.versions import KeyHistory, StoredVersion, VersionObjectLock, VersionRecord
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.failures import SkippedFileList, path_too_long_message
@@ -128,7 +127,9 @@ class VersionComparison:
         paths = list(originals)
         for _ in range(_WITHHOLDING_ROUNDS_MAX):
             surplus = [one for path in paths for one in self._find_surplus(originals[path], copies[path])]
-            deleted = [one for one in surplus if not self._is_own(one) and not _is_locked(one.record)]
+            deleted = [
+                one for one in surplus if not self._is_own(one) and one.record.active_lock == VersionObjectLock()
+            ]
             if not deleted:
                 return
             await withhold(self._reader.source, self._target, [(one.record.path, one.revision) for one in deleted])
@@ -240,7 +241,7 @@ def _with_later_dates(records: list[VersionRecord], copy: KeyHistory) -> list[Ve
     """A shorter retention in a stricter mode becomes one with the later date and the stricter mode."""
     combined = list(records)
     for number, match in enumerate(match_versions(records, copy.versions)):
-        wanted = active_part(records[number].lock, int(time.time() * 1000))
+        wanted = records[number].active_lock
         if match is not None and match.record.lock is not None and wanted.mode == "compliance":
             until_ms = max(wanted.retain_until_ms or 0, match.record.lock.retain_until_ms or 0)
             combined[number] = replace(records[number], lock=replace(wanted, retain_until_ms=until_ms))
@@ -253,17 +254,12 @@ def _was_moved(superseded: StoredVersion, history: KeyHistory) -> bool:
     return following is not None and following.record.version_id != superseded.record.version_id
 
 
-def _is_locked(record: VersionRecord) -> bool:
-    lock = active_part(record.lock, int(time.time() * 1000))
-    return lock.legal_hold or lock.mode is not None
-
-
 def _has_stronger_lock(copy: VersionRecord, original: VersionRecord) -> bool:
     if copy.lock is None:
         return False
     now_ms = int(time.time() * 1000)
-    present = active_part(copy.lock, now_ms)
-    wanted = active_part(original.lock, now_ms)
+    present = copy.active_lock
+    wanted = original.active_lock
     is_longer = (present.retain_until_ms or 0) > (wanted.retain_until_ms or now_ms) + _RETENTION_SLACK_MS
     is_stricter = (present.mode, wanted.mode) == ("compliance", "governance")
     return is_longer or is_stricter or present.legal_hold > wanted.legal_hold
