@@ -5,6 +5,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Any, Final, NamedTuple, Self
 
 from raftfs import errors, limits
@@ -283,14 +284,15 @@ class VersionWriter:
         for _ in range(_ROUNDS_MAX):
             plans = await self._plan(keys)
             changes = list[_Change]()
+            deletions = list[tuple[_Key, Sequence[StoredVersion]]]()
             for key, plan in zip(keys, plans, strict=True):
                 for number, error in plan.failures:
                     self._fail(key, number, error)
                 changes += [_Change(key, step, plan.revision_floor) for step in plan.steps]
+                deletions += [(key, part) for part in batched(plan.deletions, _BATCH_RECORDS_MAX, strict=False)]
             for group in self._iter_groups(changes):
                 await for_each([one for one in group if one.needs_content], self._read_content, self._concurrency)
                 await self._apply([one for one in group if one.content is not None or not one.needs_content])
-            deletions = [(key, one) for key, plan in zip(keys, plans, strict=True) for one in _group_deletions(plan)]
             await for_each(deletions, lambda deletion: self._delete(*deletion), self._concurrency)
             for key, plan in zip(keys, plans, strict=True):
                 if key.has_collided:
@@ -444,11 +446,6 @@ class VersionWriter:
         if self._on_failure is None:
             raise failure.error
         self._on_failure(failure)
-
-
-def _group_deletions(plan: Plan) -> Iterator[list[StoredVersion]]:
-    for start in range(0, len(plan.deletions), _BATCH_RECORDS_MAX):
-        yield plan.deletions[start : start + _BATCH_RECORDS_MAX]
 
 
 def _json_bytes(path: str, metadata: dict[str, str]) -> int:

@@ -8,6 +8,7 @@ import logging
 import shlex
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
+from itertools import batched
 from typing import Final
 
 from pydantic import BaseModel, Field, ValidationError
@@ -340,8 +341,7 @@ class _Restore:
                 txn._add_operation(ImportRemovalOperation, path=path, if_match=current.revision)
                 await client._commit(txn)
             case Drop(entries):
-                for start in range(0, len(entries), _ENTRIES_PER_REQUEST):
-                    part = entries[start : start + _ENTRIES_PER_REQUEST]
+                for part in batched(entries, _ENTRIES_PER_REQUEST, strict=False):
                     await client.history.delete(path, [one.revision for one in part])
             case Move(positions):
                 for version, position in positions:
@@ -359,14 +359,8 @@ class _Restore:
 async def _find_predecessors(client: AsyncClient, bucket: str) -> list[Version]:
     """Return the last state of each other directory that the history has at this path, newest first."""
     current = await client.stat(bucket)
-    found = []
-    before = None
-    while True:
-        page = await client.history.list(bucket, before=before)
-        found += [one for one in page.versions if one.type == "directory" and one.removed]
-        if page.next is None:
-            return [one for one in found if one.created_ms != current.created_ms]
-        before = page.next
+    removed = [one async for one in await client.history.list(bucket) if one.type == "directory" and one.removed]
+    return [one for one in removed if one.created_ms != current.created_ms]
 
 
 async def _find_missing_file(client: AsyncClient, bucket: str, former: Version) -> str | None:
