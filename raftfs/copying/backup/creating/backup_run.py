@@ -263,8 +263,7 @@ class BackupRun:
             for section in (tree, versions, rechecks):
                 lines += await run_in_thread(section.finish)
 
-        snapshot_backup = SnapshotBackup(self._client, self._target, self._saver, self._catalog, base)
-        sections = await snapshot_backup.add(snapshots, self._revision, omissions)
+        sections = await SnapshotBackup(self._saver, base).add(snapshots, self._revision, omissions)
         for revision, differences in sections.items():
             lines += [SnapshotLine(revision, differences.base), *differences.segments]
         self._snapshots = sum(one.revision == self._revision or one.revision in sections for one in snapshots)

@@ -51,9 +51,9 @@ class ChunkSaver:
     def __init__(
         self, client: AsyncClient, target: BackupDirectory | TarWriter, catalog: BundledChunkCatalog, concurrency: int
     ) -> None:
-        self._client = client
-        self._target = target
-        self._catalog = catalog
+        self.client = client
+        self.target = target
+        self.catalog = catalog
         self._concurrency = concurrency
         self.new_objects = 0
         self.new_bytes = 0
@@ -70,7 +70,7 @@ class ChunkSaver:
         located = []
         for digest, length in chunks:
             is_small = length <= BACKUP_BUNDLED_BYTES_MAX
-            chunk = self._catalog.find(digest, length) if is_small else BackupChunk(digest, length)
+            chunk = self.catalog.find(digest, length) if is_small else BackupChunk(digest, length)
             if chunk is None:
                 raise RuntimeError(f"chunk {digest} is not in the backup and was not downloaded")
             located.append(chunk)
@@ -84,9 +84,9 @@ class ChunkSaver:
             offset = file.offset
             for digest, length in file.chunks:
                 if length > BACKUP_BUNDLED_BYTES_MAX:
-                    if digest not in large and not self._target.has_object(digest, length):
+                    if digest not in large and not self.target.has_object(digest, length):
                         large[digest] = _MissingChunk(digest, length, file, offset)
-                elif digest not in small and self._catalog.find(digest, length) is None:
+                elif digest not in small and self.catalog.find(digest, length) is None:
                     small[digest] = _MissingChunk(digest, length, file, offset)
                 offset += length
         return list(large.values()), list(small.values())
@@ -99,19 +99,19 @@ class ChunkSaver:
 
     def _store_objects(self, batch: list[_MissingChunk], found: dict[str, bytes]) -> None:
         _verify(batch, found)
-        self._target.put_objects(found)
+        self.target.put_objects(found)
 
     def _store_bundle(self, batch: list[_MissingChunk], found: dict[str, bytes]) -> None:
         _verify(batch, found)
         data = b"".join(found[part.digest] for part in batch)
         bundle = blake3(data).hexdigest()
-        self._target.put_objects({bundle: data})
+        self.target.put_objects({bundle: data})
         at = 0
         chunks = []
         for part in batch:
             chunks.append(BackupChunk(part.digest, part.length, bundle, at))
             at += part.length
-        self._catalog.add_new_bundle(chunks)
+        self.catalog.add_new_bundle(chunks)
         self.new_objects += 1
         self.new_bytes += len(data)
 
@@ -125,7 +125,7 @@ class ChunkSaver:
 
         async def read_alone(part: _MissingChunk) -> None:
             file = part.file
-            data = await self._client.read(file.path, start=part.offset, stop=part.stop, at=file.revision)
+            data = await self.client.read(file.path, start=part.offset, stop=part.stop, at=file.revision)
             found[part.digest] = data
 
         await for_each(_split_for_urls([one for one in batch if one.digest not in found]), read_together, concurrency)
@@ -138,7 +138,7 @@ class ChunkSaver:
             "paths": "/".join(part.file.path for part in group),
             "ranges": ".".join(f"{part.file.revision}-{part.offset}-{part.length}" for part in group),
         }
-        body = await self._client._transport.send(Request("GET", "/v1/export/ranges", query=query), read_response)
+        body = await self.client._transport.send(Request("GET", "/v1/export/ranges", query=query), read_response)
         found = {}
         at = 0
         for part in group:

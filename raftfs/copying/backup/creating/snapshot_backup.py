@@ -4,23 +4,18 @@ The tree of a snapshot never changes. Its differences do only if it gets another
 in which the old and the new successor differ. A new snapshot starts with no differences from itself.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing, closing
-from typing import NamedTuple
 
 from raftfs import limits
-from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.methods import Snapshots
 from raftfs.client.synchronization.tree_comparison import pair_by_path
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.copying.backup.archive.bundle_catalog import BundledChunkCatalog
 from raftfs.copying.backup.archive.manifest import AbsentLine, CorruptSegment, Difference, build_entry_line
 from raftfs.copying.backup.archive.segments import SectionWriter
-from raftfs.copying.backup.archive.store import BackupDirectory
-from raftfs.copying.backup.archive.tar import TarWriter
 from raftfs.copying.backup.changed_paths import ChangedPaths, add_reported_changes
 from raftfs.copying.backup.creating.base_backup import BaseBackup, SnapshotSection
 from raftfs.copying.backup.creating.chunk_saver import ChunkSaver, FileData
@@ -32,26 +27,10 @@ from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
 from raftfs.models.configuration import SnapshotRecord
 
 
-class _Change(NamedTuple):
-    """The ``entry`` that a snapshot has at a path, if any."""
-
-    path: str
-    entry: TreeEntry | None
-
-
 class SnapshotBackup:
-    def __init__(
-        self,
-        client: AsyncClient,
-        target: BackupDirectory | TarWriter,
-        saver: ChunkSaver,
-        catalog: BundledChunkCatalog,
-        base: BaseBackup | None,
-    ) -> None:
-        self._client = client
-        self._target = target
+    def __init__(self, saver: ChunkSaver, base: BaseBackup | None) -> None:
         self._saver = saver
-        self._catalog = catalog
+        self._client = saver.client
         self._base = base
 
     async def add(
@@ -90,17 +69,18 @@ class SnapshotBackup:
         with closing(ChangedPaths()) as changed:
             await self._add_changes(changed, min(old.base, successor), max(old.base, successor))
             if self._base is not None:
-                await run_in_thread(self._catalog.add_lines, self._base.changed_lines(old.segments, changed))
-            writer = SectionWriter(self._target, "snapshot", old.segments, changed)
-            batch: list[_Change] = []
+                await run_in_thread(self._saver.catalog.add_lines, self._base.changed_lines(old.segments, changed))
+            writer = SectionWriter(self._saver.target, "snapshot", old.segments, changed)
+            batch: dict[str, TreeEntry | None] = {}  # the snapshot's entries, where they differ
             own = ClusterExport(self._client, revision).whole_entries(changed)
             later = ClusterExport(self._client, successor).whole_entries(changed)
-            async with aclosing(own), aclosing(later), aclosing(_find_differences(own, later)) as differences:
-                async for difference in differences:
-                    batch.append(difference)
+            async with aclosing(own), aclosing(later), aclosing(pair_by_path(own, later)) as pairs:
+                async for path, entry, other in pairs:
+                    if entry is None or other is None or not _has_same_line(entry, other):
+                        batch[path] = entry
                     if len(batch) >= limits.EXPORT_PAGE_ENTRIES_DEFAULT:
                         await self._add_batch(writer, revision, batch)
-                        batch = []
+                        batch = {}
             await self._add_batch(writer, revision, batch)
             return SnapshotSection(successor, await run_in_thread(writer.finish))
 
@@ -112,7 +92,7 @@ class SnapshotBackup:
                 break
             segments = base.snapshots[older].segments
             await run_in_thread(changed.add_paths, base.paths(segments))
-            await run_in_thread(self._catalog.add_lines, base.lines(segments))
+            await run_in_thread(self._saver.catalog.add_lines, base.lines(segments))
             older = base.snapshots[older].base
         try:
             if older < newer:
@@ -120,21 +100,16 @@ class SnapshotBackup:
         except Pruned:
             changed.add_trees([paths.ROOT])
 
-    async def _add_batch(self, writer: SectionWriter, revision: StoreRevision, batch: list[_Change]) -> None:
-        await self._saver.save([FileData(path, revision, entry.chunks) for path, entry in batch if entry is not None])
-        await run_in_thread(writer.add, ((one.path, self._build_line(one)) for one in batch))
+    async def _add_batch(
+        self, writer: SectionWriter, revision: StoreRevision, batch: dict[str, TreeEntry | None]
+    ) -> None:
+        await self._saver.save([FileData(path, revision, entry.chunks) for path, entry in batch.items() if entry])
+        await run_in_thread(writer.add, ((path, self._build_line(path, entry)) for path, entry in batch.items()))
 
-    def _build_line(self, change: _Change) -> Difference:
-        if change.entry is None:
-            return AbsentLine(change.path)
-        return build_entry_line(change.entry, self._saver.locate(change.entry.chunks))
-
-
-async def _find_differences(own: AsyncIterator[TreeEntry], later: AsyncIterator[TreeEntry]) -> AsyncGenerator[_Change]:
-    async with aclosing(pair_by_path(own, later)) as pairs:
-        async for path, entry, successor in pairs:
-            if entry is None or successor is None or not _has_same_line(entry, successor):
-                yield _Change(path, entry)
+    def _build_line(self, path: str, entry: TreeEntry | None) -> Difference:
+        if entry is None:
+            return AbsentLine(path)
+        return build_entry_line(entry, self._saver.locate(entry.chunks))
 
 
 def _has_same_line(one: TreeEntry, other: TreeEntry) -> bool:
