@@ -389,12 +389,11 @@ class Totals:
 
 
 class ManifestWriter:
-    """Writes a manifest to an open file, buffering lines until ``flush``. Methods raise OSError."""
+    """Collects the lines of a manifest, most of which are segments. ``finish`` writes them, and raises OSError."""
 
     def __init__(self, file: BinaryIO, head: HeaderLine) -> None:
         self._file = file
         self._totals = Totals()
-        self._hash = blake3()
         self._lines: list[Line] = [head]
 
     def add(self, *lines: BodyLine) -> None:
@@ -408,16 +407,10 @@ class ManifestWriter:
         for at in range(0, len(text), _DOCUMENT_PIECE_CHARACTERS):
             self.add(DocumentLine(name, text[at : at + _DOCUMENT_PIECE_CHARACTERS]))
 
-    def flush(self) -> None:
-        data = _encoder.encode_lines(self._lines)
-        self._lines.clear()
-        self._hash.update(data)
-        self._file.write(data)
-
     def finish(self) -> TrailerLine:
-        self.flush()
-        trailer = self._totals.trailer(self._hash.hexdigest())
-        self._file.write(encode_line(trailer))
+        data = _encoder.encode_lines(self._lines)
+        trailer = self._totals.trailer(blake3(data).hexdigest())
+        self._file.write(data + encode_line(trailer))
         return trailer
 
 
