@@ -59,10 +59,7 @@ def replicated_changes(event: WatchEvent, roots: Sequence[str]) -> list[Change]:
             found.append(change)
         elif change.change not in SINGLE_ENTRY_KINDS:
             for path in changed_paths(change):
-                inside = (
-                    [path] if is_replicated(path, roots) else [root for root in roots if paths.is_inside(root, path)]
-                )
-                found += (Change(change="reset", path=one, author=change.author) for one in inside)
+                found += (Change(change="reset", path=one, author=change.author) for one in overlap(path, roots))
     return found
 
 

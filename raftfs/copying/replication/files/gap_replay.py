@@ -163,7 +163,7 @@ class GapReplay:
         step.removers = self._removers
         step.failures = self._failures
         step.failures.clear(trees)
-        await replay.add_changes_to_step(self._reader, target, step, items, pruned)
+        await replay.add_changes_to_step(step, items, pruned)
         self._outdated.clear(trees)
         self._mark_outdated([one.path for one in pruned])
         if self._outdated.entries:

@@ -100,7 +100,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     step = ReplicationStep(reader, target, batch.last_event.revision)
     step.removers = Removers(batch.changes)
     try:
-        await add_changes_to_step(reader, target, step, batch.items)
+        await add_changes_to_step(step, batch.items)
         await step.finish(
             target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
         )
@@ -148,9 +148,7 @@ async def _update_subtrees_by_diff(
         step = ReplicationStep(reader, target, goal)
         step.removers = removers
         step.failures.clear(set(trees))
-        await add_changes_to_step(
-            reader, target, step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees]
-        )
+        await add_changes_to_step(step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees])
         await step.finish(marker)
 
 
@@ -194,20 +192,15 @@ async def update_standby_by_full_diff(
 
 
 async def add_changes_to_step(
-    reader: SourceReader,
-    target: Standby,
-    step: ReplicationStep,
-    items: Sequence[Change | DirtyPath],
-    pruned: list[PrunedTreeEntry] | None = None,
+    step: ReplicationStep, items: Sequence[Change | DirtyPath], pruned: list[PrunedTreeEntry] | None = None
 ) -> None:
     """Add renames, copies, removals and changed paths to a step. Paths are looked up on both clusters concurrently.
     With a list ``pruned``, the entries that the source has pruned are added to it, and stay as they are."""
-    dirty, roots = {at: item for at, item in enumerate(items) if isinstance(item, DirtyPath)}, target.marker.paths
+    reader = step.reader
+    dirty = {at: item for at, item in enumerate(items) if isinstance(item, DirtyPath)}
     written: dict[tuple[str, int | None], TreeEntry] = {}
     with suppress(*UNREADABLE_ERRORS):  # each file is then read individually
-        written = await _bulk_read_small_files(
-            reader, target, [item for item in dirty.values() if item.is_small_file_write]
-        )
+        written = await _bulk_read_small_files(step, [item for item in dirty.values() if item.is_small_file_write])
     found: dict[int, EntryDiff | None] = {}
 
     async def look_up(at: int) -> None:
@@ -217,7 +210,7 @@ async def add_changes_to_step(
             found[at] = EntryDiff(new, None, item.revision)
             return
         try:
-            found[at] = await _diff_dirty_path(reader, target, step, item)
+            found[at] = await _diff_dirty_path(step, item)
         except Pruned:
             if pruned is None:
                 raise
@@ -241,7 +234,7 @@ async def add_changes_to_step(
             continue
         if at not in found:  # it is pruned
             continue
-        source = RemoteTree(reader.source, item.revision, target.marker.revision, pruned)
+        source = RemoteTree(reader.source, item.revision, step.target.marker.revision, pruned)
         if (difference := found[at]) is None:
             await step.add_subtree_differences(source, item.last.path)
             continue
@@ -249,7 +242,7 @@ async def add_changes_to_step(
         if (new or old) and not (new and old and item.kind != "modified" and step.is_replicated(new, old)):
             await step.add(difference)
         if new is None:
-            await _add_missing_parent(step, source, item.last.path, roots)
+            await _add_missing_parent(step, source, item.last.path)
 
 
 async def _has_readable_subtree(reader: SourceReader, item: DirtyPath) -> bool:
@@ -262,7 +255,7 @@ async def _has_readable_subtree(reader: SourceReader, item: DirtyPath) -> bool:
 
 
 async def _bulk_read_small_files(
-    reader: SourceReader, target: Standby, items: Sequence[DirtyPath]
+    step: ReplicationStep, items: Sequence[DirtyPath]
 ) -> dict[tuple[str, int | None], TreeEntry]:
     """Fetch the small files in ``items`` in bulk to save requests, and return them by path and revision. Return an
     empty dict if there are too few of them, or if too many unrelated revisions lie between theirs."""
@@ -270,42 +263,41 @@ async def _bulk_read_small_files(
         return {}
     first, until = min(one.last.revision or 0 for one in items) - 1, max(one.revision for one in items)
     found: dict[tuple[str, int | None], TreeEntry] = {}
-    for root in target.marker.paths if until - first <= 4 * len(items) else ():
+    source = step.reader.source
+    for root in step.target.marker.paths if until - first <= 4 * len(items) else ():
         since = first
         while since < until and any(paths.is_inside(one.last.path, root) for one in items):
             query = {"path": root, "since": str(since), "until": str(until)}
-            body = await reader.source._transport.send(Request("GET", "/v1/export/written", query=query), read_response)
-            page = decode_page(body, reader.source.options.endpoints[0])
+            body = await source._transport.send(Request("GET", "/v1/export/written", query=query), read_response)
+            page = decode_page(body, source.options.endpoints[0])
             found |= {(entry.path, entry.revision): entry for entry in page.entries}
             since = page.revision if page.revision > since else until
     return found
 
 
-async def _diff_dirty_path(
-    reader: SourceReader, target: Standby, step: ReplicationStep, item: DirtyPath
-) -> EntryDiff | None:
+async def _diff_dirty_path(step: ReplicationStep, item: DirtyPath) -> EntryDiff | None:
     """Return both clusters' entries at a changed path, or None if the whole subtrees have to be compared."""
     path, difference = item.last.path, partial(EntryDiff, revision=item.revision)
-    new = await RemoteTree(reader.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
+    new = await RemoteTree(step.reader.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
     if item.kind != "tree" and (new is None or new.type != item.last.type):
         raise Pruned(f"the version of {path} at revision {item.revision} was permanently deleted at the source")
     if item.kind == "created" or item.is_small_file_write:
         return difference(new, None)
     if item.kind == "modified" and new is not None and new.size > limits.INLINE_BYTES_MAX:
         # The standby may have other chunk boundaries, so the source's old version is the better base for a delta.
-        assert target.marker.revision is not None
+        assert step.target.marker.revision is not None
         with suppress(Pruned):
-            if (old := await RemoteTree(reader.source, target.marker.revision).entry(path)) is not None:
+            if (old := await RemoteTree(step.reader.source, step.target.marker.revision).entry(path)) is not None:
                 return difference(new, old)
     old = await step.initial_tree.entry(path)
     has_directory = "directory" in (new and new.type, old and old.type)
     return None if item.kind == "tree" and new is not None and has_directory else difference(new, old)
 
 
-async def _add_missing_parent(step: ReplicationStep, source: RemoteTree, path: str, roots: Sequence[str]) -> None:
+async def _add_missing_parent(step: ReplicationStep, source: RemoteTree, path: str) -> None:
     """Add the parent directory of a file that the source has already removed; it may have been created implicitly."""
     for parent in paths.ancestors(path):
-        if not is_replicated(parent, roots):
+        if not is_replicated(parent, step.target.marker.paths):
             return
         try:
             new = await source._replace(pruned=None).entry(parent)

@@ -41,8 +41,8 @@ class ReplicationStep:
     ``copies``: by their revisions, the source's entries for the files that queued changes copy."""
 
     def __init__(self, reader: SourceReader, target: Standby, goal: StoreRevision | None) -> None:
-        self._reader = reader
-        self._target = target
+        self.reader = reader
+        self.target = target
         self.goal = goal
         self.initial_tree = target.newest_tree
         self.newest_ms = 0
@@ -138,8 +138,8 @@ class ReplicationStep:
             return False
         if self._is_undo:  # readers see this entry already
             return True
-        is_kept = old is not None and old.public and self._target.has_whole_bucket(new.path)
-        return is_kept or self._target.may_publish(new.path)
+        is_kept = old is not None and old.public and self.target.has_whole_bucket(new.path)
+        return is_kept or self.target.may_publish(new.path)
 
     async def commit_partial_step(self) -> None:
         """Commit the changes so far, hidden from readers. Only the initial copy is visible while incomplete."""
@@ -149,18 +149,18 @@ class ReplicationStep:
     async def finish(self, marker: Marker) -> None:
         """Commit the last transaction together with ``marker``, which makes the whole step visible."""
         await self._stage_queued_items()
-        stored = self._target.status.failures
+        stored = self.target.status.failures
         failures = None  # leaves the stored ones unchanged
         if stored != self.failures.entries:
             failures = self.failures.entries
         if failures:
             json_bytes = sum(len(one.model_dump_json().encode()) for one in failures)
             await self._commit_if_transaction_full(0, json_bytes)
-        await self._target.commit(marker, self._txn, is_hidden=False, dates=self._dates, failures=failures)
+        await self.target.commit(marker, self._txn, is_hidden=False, dates=self._dates, failures=failures)
         self._renewer.stop()
 
     async def _commit_partial_transaction(self) -> None:
-        target = self._target
+        target = self.target
         txn = self._txn
         dates = self._dates
         self._start_transaction()
@@ -176,7 +176,7 @@ class ReplicationStep:
         self._queued_bytes = 0
         files = [one for one in waiting if isinstance(one, EntryDiff) and self._needs_write(one)]
         failed: dict[tuple[str, int], str] = {}  # the path and revision of an unreadable file → the reason
-        contents = iter(await upload_missing_chunks(self._reader, self.initial_tree, files, self._renewer, failed))
+        contents = iter(await upload_missing_chunks(self.reader, self.initial_tree, files, self._renewer, failed))
         for item in waiting:
             if isinstance(item, Change):
                 await self._add_rename_copy_or_removal(item)
@@ -235,7 +235,7 @@ class ReplicationStep:
         json_bytes = len(msgspec.json.encode((change.path, change.source, change.version_id)))
         await self._commit_if_transaction_full(count, count * json_bytes)
         self.failures.apply_path_change(change)
-        repeat_change(self._txn, change, self._target)
+        repeat_change(self._txn, change, self.target)
         if copy is not None:
             metadata = with_etag(copy).metadata
             if metadata != copy.metadata:
@@ -302,10 +302,10 @@ class ReplicationStep:
             self._composed_files += 1
         if new.version_id:
             self._txn.set_version_id(new.version_id)
-        if not self._is_undo and is_replicated(path, self._target.locked_at_source):
+        if not self._is_undo and is_replicated(path, self.target.locked_at_source):
             self._txn.set_imported(new.created_ms, new.modified_ms)  # it gets the source's lock instead of the default
         if not self._is_undo and file_record(new).loses_etag:
-            self._target.lost_etags += 1
+            self.target.lost_etags += 1
         self._file_bytes += new.size
 
     async def _commit_if_transaction_full(self, operations: int, json_bytes: int) -> None:
