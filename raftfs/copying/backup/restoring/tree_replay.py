@@ -17,7 +17,7 @@ from raftfs.client import Transaction
 from raftfs.client.progress import Tally
 from raftfs.common import buckets
 from raftfs.copying.backup.archive.format_1 import build_bucket_record
-from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, EntryLine, FileLine
+from raftfs.copying.backup.archive.manifest import AbsentLine, Difference, DirectoryLine, EntryLine, FileLine
 from raftfs.copying.backup.restoring.job import RestoreJob
 from raftfs.copying.backup.restoring.public_access import select_denials
 from raftfs.copying.backup.restoring.version_restore import BackupWriter
@@ -46,15 +46,10 @@ class TreeReplay:
         """Create these snapshots, which are sorted by revision, without their locks. Then remove what the current tree
         lacks. Unless the cluster ``is_empty``, it can hold any mixture of the backup's trees."""
         previous = None
-        read: Callable[[], Iterable[EntryLine]]
         for revision, snapshots in groupby(missing, key=lambda one: one.revision):
             if previous is not None or not is_empty:
                 await self._remove_outdated_entries(previous, revision)
-            if previous is None:
-                read = partial(self._contents.entries, revision)
-            else:
-                read = partial(self._changed_entries, previous, revision)
-            await self._write(partial(_without_public_flags, read), "replace", self._note_failure)
+            await self._write(partial(self._snapshot_entries, previous, revision), "replace", self._note_failure)
             await self._take_snapshots(list(snapshots))
             previous = revision
         if previous is not None or not is_empty:
@@ -68,10 +63,17 @@ class TreeReplay:
     def _note_failure(self, failure: WriteFailure) -> None:
         self._failed[failure.path] = failure
 
-    def _changed_entries(self, older: int, newer: int) -> Iterator[EntryLine]:
-        for _, new in self._contents.snapshots.transitions(older, newer):
-            if not isinstance(new, AbsentLine):
-                yield new
+    def _snapshot_entries(self, older: int | None, newer: int) -> Iterator[EntryLine]:
+        """Yield the entries of the tree ``newer`` that differ from those of ``older``, or all of them."""
+        lines: Iterable[Difference]
+        if older is None:
+            lines = self._contents.entries(newer)
+        else:
+            lines = (new for _, new in self._contents.snapshots.transitions(older, newer))
+        for line in lines:
+            if not isinstance(line, AbsentLine):
+                # Clients can read this tree while it is the current one, but its flags may have been revoked since.
+                yield replace(line, public=False)
 
     async def _take_snapshots(self, snapshots: list[SnapshotRecord]) -> None:
         revision = await self._client.revision()
@@ -143,9 +145,3 @@ class TreeReplay:
             for path in directories:
                 with suppress(NotADirectory, NotFound):
                     await self._client.rmdir(path)
-
-
-def _without_public_flags(read: Callable[[], Iterable[EntryLine]]) -> Iterator[EntryLine]:
-    """Clients can read a snapshot's tree while it is the current one, but its flags may have been revoked since."""
-    for line in read():
-        yield replace(line, public=False) if line.public else line
