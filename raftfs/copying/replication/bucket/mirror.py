@@ -17,14 +17,14 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
 from raftfs.copying.replication.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths
-from raftfs.copying.replication.bucket.marker import MARKER_NAME, StoredStandbyMarker
+from raftfs.copying.replication.bucket.marker import MARKER_NAME
 from raftfs.copying.replication.bucket.objects import (
     ObjectWriter,
     is_key_length_valid,
     object_key_for_path,
     path_for_object_key,
 )
-from raftfs.copying.replication.bucket.requests import Bucket, ProviderError
+from raftfs.copying.replication.bucket.requests import ProviderError
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, unreadable_file_message
 from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
@@ -40,21 +40,16 @@ class MirrorPass:
     """Writes and deletes the objects that ``changes`` affect, so that they match the tree ``source``. With ``verify``,
     it also checks the bytes of existing objects."""
 
-    def __init__(
-        self,
-        source: RemoteTree,
-        bucket: Bucket,
-        objects: ObjectWriter,
-        stored: StoredStandbyMarker,
-        changes: Sequence[Change],
-        jobs: int,
-        *,
-        verify: bool,
-    ) -> None:
-        self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
-        self._changes, self._verify = changes, verify
+    def __init__(self, source: RemoteTree, objects: ObjectWriter, changes: Sequence[Change], *, verify: bool) -> None:
+        self._source = source
+        self._objects = objects
+        self._bucket = objects.bucket
+        self._stored = objects.stored
+        self._jobs = objects.reader.jobs
+        self._changes = changes
+        self._verify = verify
         # A copy, because the record may be saved before this pass has retried the skipped files that it clears.
-        self._failures = stored.record.failures()
+        self._failures = self._stored.record.failures()
         self._moves: dict[str, list[tuple[int, str]]] = {}  # new path → (index of the change, old path)
         for number, change in enumerate(changes):
             if change.source is not None:

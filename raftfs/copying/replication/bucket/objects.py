@@ -58,24 +58,24 @@ class ObjectWriter:
     """Writes the source's files to a bucket as objects, for as long as the replicator's ``lease`` is held."""
 
     def __init__(self, reader: SourceReader, bucket: Bucket, stored: StoredStandbyMarker, lease: HeldLease) -> None:
-        self._reader, self._bucket, self._stored, self._lease = reader, bucket, stored, lease
+        self.reader, self.bucket, self.stored, self._lease = reader, bucket, stored, lease
         self._in_memory, self._large_put_lock = asyncio.Semaphore(reader.jobs), asyncio.Semaphore(1)
         self.uploads = MultipartUploads(reader, bucket, stored, lease, self._in_memory)
 
     async def send_write_under_lease(self, operation: str, **arguments: Any) -> Any:
         """Send a request whose effect is visible to readers of the bucket. Raises LeaseLost."""
         self._lease.check()
-        return await self._bucket.call(operation, **arguments)
+        return await self.bucket.call(operation, **arguments)
 
     async def reason_key_is_unusable(self, key: str) -> str | None:
-        if key == self._bucket.prefix + MARKER_NAME:
+        if key == self.bucket.prefix + MARKER_NAME:
             return "this name is reserved for the replication marker: rename the file"
         if not is_key_length_valid(key):
             return (
                 f"an S3 key can have at most {_KEY_BYTES_MAX} bytes, but this one has {len(key.encode())}: use a "
                 "shorter path"
             )
-        if await self._bucket.would_alter_key(key.removeprefix(self._bucket.prefix), MARKER_NAME):
+        if await self.bucket.would_alter_key(key.removeprefix(self.bucket.prefix), MARKER_NAME):
             return "the provider treats a backslash as a slash, so it would overwrite another object: rename the file"
         return None
 
@@ -92,7 +92,7 @@ class ObjectWriter:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
         ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
-        key = object_key_for_path(self._bucket, new.path)
+        key = object_key_for_path(self.bucket, new.path)
         forms = object_headers.build_metadata_encodings(new, content_digest(new))
         if unusable := await self.reason_key_is_unusable(key):
             raise provider_error(InvalidRequest, unusable)
@@ -101,7 +101,7 @@ class ObjectWriter:
                 return await self._put_object(
                     ObjectToWrite(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0]
                 )
-        head = await self._bucket.head(key)
+        head = await self.bucket.head(key)
         condition = {"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]}
         # The marker was still unchanged after a failed precondition, so the cause was not another replicator.
         version = ObjectToWrite(
@@ -114,7 +114,7 @@ class ObjectWriter:
             return None
         origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
         missing = set(chunks_with_offsets(new.chunks)).difference(origin.chunks if origin else ())
-        await self._reader.recheck_unreadable_chunks(new.path, revision, missing)
+        await self.reader.recheck_unreadable_chunks(new.path, revision, missing)
         write = partial(self._write_with_fallbacks, version, origin, is_last_attempt=after is not None)
         reason = object_headers.TOO_LARGE_REASON
         candidates = forms.complete + forms.partial
@@ -142,27 +142,27 @@ class ObjectWriter:
         if not verify:
             return True
         async with self._in_memory:
-            return await contents_match(self._reader, self._bucket, version, head["ETag"])
+            return await contents_match(self.reader, self.bucket, version, head["ETag"])
 
     async def _find_copy_source(self, new: TreeEntry, old_path: str, head: Headers | None) -> CopySource | None:
         """Return an existing object from which the provider can copy bytes to save an upload, or None. It holds either
         the bytes of ``new`` or the last replicated version of the file."""
-        key, since = object_key_for_path(self._bucket, old_path), self._stored.record.marker.revision
+        key, since = object_key_for_path(self.bucket, old_path), self.stored.record.marker.revision
         if old_path != new.path:
             head = None
             with suppress(ProviderError):
-                head = await self._bucket.head(key) if is_key_length_valid(key) else None
+                head = await self.bucket.head(key) if is_key_length_valid(key) else None
         if head is None:
             return None
         same: TreeEntry | None = new
         if stored_digest(head) not in (content_digest(new), unverified_digest(new)) and since is not None:
             with suppress(Pruned):
-                same = await RemoteTree(self._reader.source, since).entry(old_path)
+                same = await RemoteTree(self.reader.source, since).entry(old_path)
         if same is None:
             return None
         is_unverified = stored_digest(head) == unverified_digest(same)
         is_usable = (
-            await self._bucket.enforces_copy_precondition(MARKER_NAME)
+            await self.bucket.enforces_copy_precondition(MARKER_NAME)
             if is_unverified
             else stored_digest(head) == content_digest(same)
         )
@@ -199,9 +199,9 @@ class ObjectWriter:
         if (
             origin.chunks == chunks
             and new.size <= _COPY_BYTES_MAX
-            and await self._bucket.enforces_copy_precondition(MARKER_NAME)
+            and await self.bucket.enforces_copy_precondition(MARKER_NAME)
         ):
-            copy_arguments = origin.copy_request_arguments(self._bucket)
+            copy_arguments = origin.copy_request_arguments(self.bucket)
             copy = {"Key": version.put_args["Key"], "MetadataDirective": "REPLACE", **copy_arguments}
 
             async def copy_whole(headers: Headers) -> None:
@@ -216,7 +216,7 @@ class ObjectWriter:
 
     async def _put_object(self, version: ObjectToWrite, headers: Headers) -> None:
         async with self._in_memory if version.entry.size <= PART_BYTES else self._large_put_lock:
-            data = await self._reader.read_file(version.entry, version.revision)
+            data = await self.reader.read_file(version.entry, version.revision)
             await self.send_write_under_lease("put_object", Body=data, **version.put_args, **headers)
 
 

@@ -61,10 +61,9 @@ async def follow_to_bucket(
     replaces. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
     if compare + change_paths + reseed > 1:
         raise InvalidRequest("choose only one of compare, change_paths and reseed")
-    chosen = normalize_roots(roots)
-    enrollment = BucketEnrollment(source, bucket, chosen)
     reader = SourceReader(source, BandwidthLimiter(rates), jobs)
-    replicator = _BucketReplicator(reader, enrollment, bucket, chosen, accepts_loss=compare)
+    replicator = _BucketReplicator(reader, bucket, normalize_roots(roots), accepts_loss=compare)
+    enrollment = replicator.enrollment
     await replicator.follow(
         once=once, reseed=reseed, first=enrollment.change_replicated_paths if change_paths else None
     )
@@ -82,16 +81,8 @@ async def _has_rules_or_locks(source: AsyncClient, roots: Sequence[str]) -> bool
 
 
 class _BucketReplicator(Replicator[BucketEnrollment]):
-    def __init__(
-        self,
-        reader: SourceReader,
-        enrollment: BucketEnrollment,
-        bucket: Bucket,
-        roots: list[str],
-        *,
-        accepts_loss: bool,
-    ) -> None:
-        super().__init__(reader, enrollment, accepts_loss=accepts_loss)
+    def __init__(self, reader: SourceReader, bucket: Bucket, roots: list[str], *, accepts_loss: bool) -> None:
+        super().__init__(reader, BucketEnrollment(reader.source, bucket, roots), accepts_loss=accepts_loss)
         self._bucket = bucket
         self._roots = roots
         self._stored: StoredStandbyMarker
@@ -167,9 +158,9 @@ class _BucketReplicator(Replicator[BucketEnrollment]):
         log.info("the bucket has caught up to revision %d of the source", goal)
 
     async def _apply_changes(self, changes: Sequence[Change], revision: StoreRevision, *, verify: bool = False) -> None:
-        reader, record = self._reader, self.record
-        source = RemoteTree(reader.source, revision, record.marker.revision or 0)
-        await MirrorPass(source, self._bucket, self._objects, self._stored, changes, reader.jobs, verify=verify).run()
+        record = self.record
+        source = RemoteTree(self._reader.source, revision, record.marker.revision or 0)
+        await MirrorPass(source, self._objects, changes, verify=verify).run()
         record.must_verify = (record.must_verify or verify) and bool(record.left_out)
 
     async def _retry_skipped_files(self) -> None:
