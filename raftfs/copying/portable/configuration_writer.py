@@ -16,15 +16,7 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import IS_EXACT_COPY, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.common import buckets
-from raftfs.copying.portable.configuration import (
-    ACCESS_SECTIONS,
-    NOUNS,
-    SECTIONS,
-    Change,
-    compare,
-    is_part_of_policy,
-    records_by_key,
-)
+from raftfs.copying.portable.configuration import ACCESS_SECTIONS, NOUNS, SECTIONS, Change, compare, records_by_key
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.models.configuration import (
@@ -253,24 +245,7 @@ class _Writer:
         elif change.section == "locks":
             await self._write_lock(change.new)
         else:
-            try:
-                await _post(self._client, "/v1/configuration", ImportRequest(**{change.section: change.new}))
-            except errors.Forbidden:
-                if not await self._publish_as_own(change.new):
-                    raise
-
-    async def _publish_as_own(self, share: object) -> bool:
-        """A personal key cannot import a public share, but it can create a simple one. Return False for any other."""
-        if not isinstance(share, PublicShareRecord) or share.version is not None or share.suspended:
-            return False
-        if share.policy is not None and share.expires_ms is None:
-            await self._client.buckets.set_policy(share.path[1:], share.policy)
-        elif share.policy is None and not is_part_of_policy(share.path, share.listing):
-            expires_s = None if share.expires_ms is None else max(0.001, share.expires_ms / 1000 - time.time())
-            await self._client.shares.create(share.path, public=True, listing=share.listing, expires_s=expires_s)
-        else:
-            return False
-        return True
+            await _post(self._client, "/v1/configuration", ImportRequest(**{change.section: change.new}))
 
     async def _write_bucket(self, change: Change) -> None:
         """Write the settings together or, if one is rejected, separately."""

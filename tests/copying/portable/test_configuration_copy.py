@@ -191,9 +191,6 @@ async def test_import_cannot_outlast_a_personal_key_or_exceed_its_bindings(clust
     link = LinkRecord(path="/", sha256="1" * 64)
     assert len(await copy(Configuration(bindings=[binding], tokens=[forever], links=[link]), person)) == 3
     assert await target.shares.list() == []
-    await target.buckets.create("site")
-    assert await copy(Configuration(public_shares=[PublicShareRecord(path="/site", policy=POLICY)]), person) == []
-    assert await target.buckets.show_policy("site") == POLICY, "the key may set a policy of its own"
     await target.admin.bindings.delete("staff")
     assert (await target.admin.bindings.list(), await target.admin.tokens.list()) == ([], [])
     with pytest.raises(errors.Unauthorized):
