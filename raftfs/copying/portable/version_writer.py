@@ -1,7 +1,6 @@
 """Writes the histories of paths into a cluster, with their original IDs, times, ETags, authors and locks."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field

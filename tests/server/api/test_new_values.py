@@ -94,7 +94,7 @@ async def test_stored_mistakes_are_written_back_copied_and_restored(clusters: Cl
     standby = await clusters.start("b")
     omissions = Omissions()
     configuration = await read_configuration(fs, omissions)
-    await write_configuration(standby, configuration, omissions, replace=True, pause_rules=False)
+    await write_configuration(standby, configuration, omissions, replace=True)
     assert not omissions
     assert (await standby.buckets.show("site")).cors == cors("example.org", "https://example.org")
 
