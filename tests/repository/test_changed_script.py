@@ -22,7 +22,7 @@ EVERYTHING = ["make test-cluster", "make test-clients", "sudo make test-deep"]
         ([], []),
         (
             ["raftfs/server/dashboard/a.js"],
-            ["make test-cluster", "sudo make test-deep PARTS='firefox tests/server/dashboard'"],
+            ["make test-cluster", "sudo make test-deep PARTS=firefox tests/server/dashboard"],
         ),
         (
             ["tests/interfaces/s3/gone/test_a.py"],

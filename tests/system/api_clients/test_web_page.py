@@ -19,7 +19,8 @@ from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import start_browser
 from tests.support.repository import ROOT
 
-BLOCKED = "TypeError: Failed to fetch"
+BLOCKED = ("TypeError: Failed to fetch", "TypeError: NetworkError when attempting to fetch resource.")
+"""What Chromium and Firefox report when they block a request."""
 
 
 @pytest.fixture(scope="module")
@@ -114,8 +115,8 @@ def test_removed_origin_can_neither_read_nor_write(
     assert run(browser, cluster.url, token, write) == 201
     client.remove("/once")
     client.admin.cluster.set_cors([])
-    assert run(browser, cluster.url, token, read) == BLOCKED
-    assert run(browser, cluster.url, token, write) == BLOCKED  # although the browser has cached the preflight
+    assert run(browser, cluster.url, token, read) in BLOCKED
+    assert run(browser, cluster.url, token, write) in BLOCKED  # although the browser has cached the preflight
     assert not client.exists("/once")
 
 
@@ -125,7 +126,7 @@ def test_cookies_do_not_work_from_an_allowed_origin(
     client.write("/private", b"secret")
     browser.run(f"document.cookie = 'raftfs_download={token}; Path=/v1/files/private'")
     read = 'return (await fetch(`${api}/v1/files/private`, {credentials: "%s"})).status'
-    assert run(browser, cluster.url, token, read % "include") == BLOCKED
+    assert run(browser, cluster.url, token, read % "include") in BLOCKED
     assert run(browser, cluster.url, token, read % "same-origin") == 401
     browser.open(f"{cluster.url}/livez")
     assert run(browser, cluster.url, token, read % "include") == 200
