@@ -114,6 +114,24 @@ def test_undo_asks_about_a_file_that_arrives_at_the_last_moment(
     assert read_tree(client, top) == before | moved_along
 
 
+def test_series_of_changes_is_undone_without_a_question(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    written = client.write("/series/report", b"report", parents=True)
+    log_in(browser, cluster, "/series")
+    create_folder(browser, "archive")
+    act(browser, "report", "Rename", "archive/", "Moved report")
+    act(browser, "archive", "Copy", "/series", "Copied")
+    browser.find("#files-note", "2 items")
+    browser.click("#select-all")
+    browser.click("#selection button", "Delete")
+    browser.find(".notice", "Deleted 2 items")
+    browser.press(Keys.CONTROL + "zzzz")
+    browser.find(".notice", "Undid the change to 3 items")
+    assert read_tree(client, "/series") == {"/series/report": b"report"}
+    assert client.stat("/series/report").revision == written.revision
+
+
 @pytest.mark.deep
 def test_undo_of_a_move_leaves_other_files_where_they_are(
     browser: Browser, cluster: LocalCluster, client: Client

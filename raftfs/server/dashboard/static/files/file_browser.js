@@ -59,13 +59,17 @@ export const currentDirectoryEntry = () => ({path: currentPath, name: baseName(c
 
 export const isWholeDirectory = entries => !glob && !listing.next && entries.length > 1 && entries.length === allEntries().length;
 
+function showSelectAll(selected) {
+  byId("select-all").checked = selected.length > 0 && selected.length === allEntries().length;
+  byId("select-all").indeterminate = selected.length > 0 && selected.length < allEntries().length;
+}
+
 function showSelection() {
   const selected = selection.of(allEntries()), bar = byId("selection");
   rows.paint();
   bar.hidden = !selected.length;
   byId("selected").textContent = `${formatCount(selected.length)} selected`;
-  byId("select-all").checked = selected.length > 0 && selected.length === allEntries().length;
-  byId("select-all").indeterminate = selected.length > 0 && selected.length < allEntries().length;
+  showSelectAll(selected);
   byId("selection-actions").replaceChildren(...actionsFor(selected).map(action =>
     make("button", {class: "quiet", "aria-label": action.label, onclick: () => action.run(selection.of(allEntries()))},
       icon(action.icon), action.label)));
@@ -115,6 +119,7 @@ function showList() {
   }
   if (!rows.show(allEntries())) byId("crumbs").lastElementChild.focus();
   selection.prune(listing);
+  showSelectAll(selection.of(allEntries()));
   showSummary();
   const found = pendingFile && listing.get(pendingFile);
   if (found) showFile(found); else showDetails(selection.of(allEntries()));
