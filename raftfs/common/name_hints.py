@@ -43,15 +43,26 @@ _CHANGES_IN_TRANSACTION: Final = {
     **_CHANGES,
     "upload": "put",
     "lock": "`with fs.lease(name) as lease`, and pass lease= to transaction or transact",
-    **dict.fromkeys(("list", "listdir"), "the client's list, which is not part of the transaction"),
 }
-_WITH_STAT: Final = ("stat", "mtime")
-_WITH_TYPE: Final = ("isdir", "isfile", "is_dir", "is_file")
+_LISTINGS: Final = ("listdir", "iterdir", "scandir", "ls", "glob", "walk")
+_WITH_STAT: Final = ("mtime", "isdir", "isfile", "is_dir", "is_file")
 
 TRANSACTION: Final = {
     **_CHANGES_IN_TRANSACTION,
     **dict.fromkeys(
-        ("read", "read_text", "read_with_stat", "exists", "get", "download", *_READS, *_WITH_STAT, *_WITH_TYPE),
+        (
+            "read",
+            "read_text",
+            "read_with_stat",
+            "exists",
+            "stat",
+            "list",
+            "get",
+            "download",
+            *_READS,
+            *_LISTINGS,
+            *_WITH_STAT,
+        ),
         "fs.transact(function), whose tx can read; a `with` block cannot start again if a file changes",
     ),
 }
@@ -60,8 +71,8 @@ READING_TRANSACTION: Final = {
     **_CHANGES_IN_TRANSACTION,
     **_READS,
     **dict.fromkeys(("get", "download"), "read"),
-    **dict.fromkeys(_WITH_STAT, "read_with_stat"),
-    **dict.fromkeys(_WITH_TYPE, "exists, or require(path, type=...)"),
+    **dict.fromkeys(_LISTINGS, "list"),
+    **dict.fromkeys(_WITH_STAT, "stat"),
 }
 
 LEASE: Final = dict.fromkeys(

@@ -3,6 +3,7 @@
 An attempt reads at one revision of the store. Its commit has one condition for each path that it has read.
 """
 
+import builtins
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
@@ -76,6 +77,16 @@ class AsyncReadingTransaction(_WithReads):
         """Return True if there is a file or directory at the path."""
         return await self._reads.exists(self, path)
 
+    async def stat(self, path: StorePath) -> Entry:
+        """Return the entry for a path."""
+        return await self._reads.stat(self, path)
+
+    async def list(
+        self, path: StorePath = "/", *, recursive: bool = False, glob: str | None = None
+    ) -> builtins.list[Entry]:
+        """Return the entries of a directory."""
+        return await self._reads.list(self, path, recursive, glob)
+
 
 class RunOnLoop(Protocol):
     def __call__[T](self, work: Coroutine[Any, Any, T], /) -> T: ...
@@ -109,6 +120,14 @@ class ReadingTransaction(_WithReads):
     def exists(self, path: StorePath) -> bool:
         """Return True if there is a file or directory at the path."""
         return self._run_on_loop(self._reads.exists(self, path))
+
+    def stat(self, path: StorePath) -> Entry:
+        """Return the entry for a path. For a directory, this reads its own attributes, not what is below it."""
+        return self._run_on_loop(self._reads.stat(self, path))
+
+    def list(self, path: StorePath = "/", *, recursive: bool = False, glob: str | None = None) -> builtins.list[Entry]:
+        """Return the entries of a directory. This counts as one read of everything below it, at any depth."""
+        return self._run_on_loop(self._reads.list(self, path, recursive, glob))
 
 
 @dataclass
@@ -190,7 +209,7 @@ async def run_until_unchanged(
             if changed is None:
                 return attempt
             if not await retries.pause():
-                if attempt.raised is not None and reads.unreadable_path is None:
+                if attempt.raised is not None and reads.outdated_path is None:
                     return attempt  # its exception was right at the revision that it has read
                 raise retries.timeout_error(changed)
             if changed != contended:
@@ -206,8 +225,8 @@ async def _finish(
     """Commit if there is anything to commit. Return the path of an outdated read if the function must run again."""
     if attempt.raised is not None and _may_have_written(attempt.raised):
         return None
-    if reads.unreadable_path is not None:  # even if the function has caught the error
-        return reads.unreadable_path
+    if reads.outdated_path is not None:  # even if the function has caught the error
+        return reads.outdated_path
     if isinstance(attempt.raised, Unavailable | DeadlineExceeded):
         return None  # a check would wait out the same outage
     if attempt.raised is not None:

@@ -69,6 +69,7 @@ READS: dict[str, Callable[[Client | ReadingTransaction, str], object]] = {
     "read_text": lambda reader, path: reader.read_text(path),
     "read_with_stat": lambda reader, path: reader.read_with_stat(path),
     "exists": lambda reader, path: reader.exists(path),
+    "stat": lambda reader, path: reader.stat(path).revision,
 }
 
 
@@ -260,7 +261,7 @@ async def test_pruned_revision_starts_it_again_even_if_the_error_is_caught(
             return b"default"
 
     found = content(b"new", **{"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "1"})
-    scripted.play(bookmark, problem(410, "pruned"), bookmark, found)
+    scripted.play(bookmark, problem(410, "pruned"), bookmark, problem(410, "pruned"), bookmark, found)
     assert await quick.transact(function) == b"new"
 
 
@@ -275,7 +276,7 @@ async def test_pruned_source_of_a_move_into_a_directory_starts_it_again(
             tx.rename("/a", "/day/")
             await tx.read("/day/b")  # allowed only if /a is a file
 
-    scripted.play(bookmark, problem(410, "pruned"))
+    scripted.play(bookmark, problem(410, "pruned"), bookmark, problem(410, "pruned"))
     await quick.transact(function)
     assert len(runs) == 2
 
