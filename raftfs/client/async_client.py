@@ -1,6 +1,7 @@
 """``AsyncClient``, the asyncio client. It adds file and tree transfers and the namespaces to ``api``."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from functools import partial
 from inspect import iscoroutinefunction
 from os import PathLike
@@ -34,6 +35,7 @@ from raftfs.client.local import durability, stored_links
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.signatures import needing_with
 from raftfs.client.threads import to_thread
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
@@ -117,6 +119,34 @@ class AsyncClient(FileTransferMixin, Namespaces):
         run_function = partial(api.transact.run_async_function, function)
         attempt: api.transact.Attempt[T] = await api.transact.run_until_unchanged(self, run_function, lease, timeout)
         return attempt.result()
+
+    @needing_with("async with fs.replacing(path) as staged")
+    @asynccontextmanager
+    async def replacing(
+        self, path: StorePath, *, keep_as: StorePath | None = None, copy: bool = False, timeout: float | None = None
+    ) -> AsyncIterator[str]:
+        """Replace a directory atomically: ``with fs.replacing("/sales") as staged``. ``staged`` is the path of a
+        temporary directory, which any library, thread or process can write to. It takes the place of ``path`` when the
+        block ends, and is deleted if the block raises an exception.
+
+        - ``keep_as``: also store a copy of the new edition at this path, in the same commit.
+        - ``copy``: start with a copy of the present edition, instead of an empty directory. Both kinds of copies
+          share their data with the original, and can have up to 100,000 entries.
+        - ``timeout``: limits each request.
+
+        The directory keeps its quotas, lifecycle rules, shares, mode and owner. The stage is in its parent, which is
+        created if necessary, and for which you need the role ``writer``.
+
+        Raises PreconditionFailed if anything at or below ``path`` has changed during the block, AlreadyExists for
+        ``keep_as``, NotADirectory, QuotaExceeded, and the errors of ``transaction``.
+        """
+        replacement = api.replacement.Replacement(self, path, keep_as, copy, timeout)
+        try:
+            await replacement.begin()
+            yield replacement.staged
+            await replacement.commit()
+        finally:
+            await replacement.close()
 
     async def put(
         self,

@@ -244,9 +244,11 @@ class RemoveOperation(_Importable):
 
 
 class RenameOperation(MoveRequest, _Importable):
-    """Rename or move a file or directory, like ``POST /v1/rename``."""
+    """Rename or move a file or directory, like ``POST /v1/rename``. With ``keep_settings``, a directory takes over the
+    quotas and lifecycle rules of the one that it replaces, and must fit into those quotas."""
 
     op: Literal["rename"] = "rename"
+    keep_settings: bool | None = None
 
 
 class CopyOperation(CopyRequest, _Importable):

@@ -6,6 +6,7 @@ in namespaces, one per subject (``namespace``). The methods build requests, and 
 from raftfs.common.lazy_imports import resolve_before_fork
 lazy from raftfs.client.api import admin as admin
 lazy from raftfs.client.api import auth as auth
+lazy from raftfs.client.api import replacement as replacement
 lazy from raftfs.client.api import shares as shares
 lazy from raftfs.client.api import transact as transact
 lazy from raftfs.client.api import trash as trash

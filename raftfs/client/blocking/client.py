@@ -4,7 +4,7 @@ import inspect
 import io
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial, wraps
 from typing import (
     TYPE_CHECKING,
@@ -397,6 +397,21 @@ class Client(Configured, Namespaces, Blocking):
             lambda c: api.transact.run_until_unchanged(c, run_function, lease, timeout), relay
         )
         return attempt.result()
+
+    @needing_with("with fs.replacing(path) as staged")
+    @contextmanager
+    @with_docstring_of(AsyncClient.replacing)
+    def replacing(
+        self, path: StorePath, *, keep_as: StorePath | None = None, copy: bool = False, timeout: float | None = None
+    ) -> Iterator[str]:
+        replacement = api.replacement.Replacement(self._get_runtime().client, path, keep_as, copy, timeout)
+        try:
+            self._run_on_loop(lambda _: replacement.begin())
+            yield replacement.staged
+            self._run_on_loop(lambda _: replacement.commit())
+        finally:
+            with suppress(RuntimeError):  # the client is closed
+                self._run_on_loop(lambda _: replacement.close())
 
 
 def _reset_after_fork() -> None:

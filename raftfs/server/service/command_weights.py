@@ -39,6 +39,8 @@ _BULK_COMMANDS: Final = frozenset(
 
 def weight_of(command: c.Command, reader: Reader) -> int:
     if type(command) is c.Transaction:
+        if any(type(one) is c.Rename and one.keep_settings for one in command.operations):
+            return HEAVY
         weighed = [one for one in command.operations if one.properties.weight is not Weight.LIGHT]
         if len(weighed) > _SMALL_TRANSACTION_OPERATIONS_MAX:
             return HEAVY

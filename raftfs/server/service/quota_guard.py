@@ -2,7 +2,8 @@
 
 A quota belongs to its directory, so whatever is created at that path afterwards has none, and a restore keeps only
 those of the directories that it brings back. Each of these changes therefore requires what changing the quota does: an
-administrator of its parent.
+administrator of its parent. A rename with ``keep_settings`` does not, since the state machine keeps all quotas of its
+target or rejects it.
 
 Nothing maps a directory to its path. In a cluster with quotas, the leader therefore reads the names of the subtree, in
 pages and outside the event loop, unless the caller administers it.
@@ -52,7 +53,7 @@ def _vacated_paths(command: commands.Command) -> Iterator[tuple[str, bool]]:
                 yield operation.path, operation.recursive
             case commands.Rename() if operation.source != operation.target:
                 yield operation.source, True
-                if operation.replace:
+                if operation.replace and not operation.keep_settings:
                     yield operation.target, True
             case commands.Copy(replace=True):
                 yield operation.target, True

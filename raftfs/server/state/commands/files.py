@@ -224,13 +224,15 @@ class CompactPatches(BaseCommand, frozen=True, tag="FoldPatches"):
 class Rename(BaseCommand, frozen=True, tag="Rename"):
     """Move a file or directory, in constant time. ``replace``: first delete the file or directory tree at ``target``,
     which must be of the same kind as ``source``. ``if_match``: the expected revision of ``source``. ``parents``: create
-    the missing parents of ``target``."""
+    the missing parents of ``target``. ``keep_settings``: take over the quotas and lifecycle rules of a replaced
+    directory and its subdirectories, which takes a search of those."""
 
     source: str
     target: str
     replace: bool = False
     parents: bool = False
     if_match: int | None = None
+    keep_settings: Annotated[bool, Added(11)] = False
 
     def changed_paths(self) -> tuple[str, ...]:
         return self.source, self.target

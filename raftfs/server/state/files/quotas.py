@@ -145,27 +145,33 @@ class Quotas:
         """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
         from the root to the parent of ``path``. ``kept``: the usage that the command turns into kept versions.
         ``exempt``: directories whose usage already includes the amount."""
-        if not self.has_any_quota or context.are_quotas_waived:
+        if not self.has_any_quota:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
-            quota = self._limits.get(inode)
-            if quota is None or inode in exempt:
-                continue
-            directory = "/" + "/".join(paths.components(path)[:depth])
-            kept_before = Usage(*load_kept_usage(self._db, directory)) if quota.counts_kept else NO_USAGE
-            used = self.directory_usage(inode).plus(kept_before)
-            added = amount.plus(kept) if quota.counts_kept else amount
-            advice = _ADVICE if (kept_before, added) == (NO_USAGE, amount) else _ADVICE_WITH_KEPT_VERSIONS
-            numbers = zip(("files", "bytes"), (quota.files, quota.size), used, added, strict=True)
-            for what, limit, now, more in numbers:
-                if limit is not None and more > 0 and now + more > limit:
-                    problem = (
-                        f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}"
-                    )
-                    if not token_has_role(self._db, context.token, "reader", directory):
-                        problem = f"the quota on {what} of a parent directory of {path} would be exceeded"
-                    raise Rejected(Code.QUOTA_EXCEEDED, f"{problem}. {advice}")
+            if inode in self._limits and inode not in exempt:
+                directory = "/" + "/".join(paths.components(path)[:depth])
+                self.check_directory(context, path, directory, inode, amount, kept)
+
+    def check_directory(
+        self, context: CommandContext, path: str, directory: str, inode: int, amount: Usage, kept: Usage
+    ) -> None:
+        """Like ``check``, for one directory, which must have a quota."""
+        if not self.has_any_quota or context.are_quotas_waived:
+            return
+        assert self._limits is not None
+        quota = self._limits[inode]
+        kept_before = Usage(*load_kept_usage(self._db, directory)) if quota.counts_kept else NO_USAGE
+        used = self.directory_usage(inode).plus(kept_before)
+        added = amount.plus(kept) if quota.counts_kept else amount
+        advice = _ADVICE if (kept_before, added) == (NO_USAGE, amount) else _ADVICE_WITH_KEPT_VERSIONS
+        numbers = zip(("files", "bytes"), (quota.files, quota.size), used, added, strict=True)
+        for what, limit, now, more in numbers:
+            if limit is not None and more > 0 and now + more > limit:
+                problem = f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}"
+                if not token_has_role(self._db, context.token, "reader", directory):
+                    problem = f"the quota on {what} of a parent directory of {path} would be exceeded"
+                raise Rejected(Code.QUOTA_EXCEEDED, f"{problem}. {advice}")
 
     def set(self, _context: CommandContext, command: SetQuota) -> Result:
         rules = self._meta.rules

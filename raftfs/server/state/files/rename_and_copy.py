@@ -14,6 +14,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Copy, Rename, Result
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.bucket_replacement import moved_over_bucket, with_configuration_of
+from raftfs.server.state.files.kept_settings import apply_settings, find_settings, require_quotas_fit
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path
@@ -35,6 +36,11 @@ class RenameAndCopyHandler:
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
         self._tree.check_quota(context, command.target, target, self._tree.quotas.usage_of(moved), source)
+        settings = None
+        if command.keep_settings and target.present is not None and moved.is_directory:
+            advice = "replace its subdirectories one by one"
+            settings = find_settings(self._tree, context, target, target.present.inode, advice)
+            require_quotas_fit(self._tree, context, settings, command.source, command.target)
         revision = self._meta.allocate_revision()
         # The replaced entry is deleted, so pruning frees it. The source is only moved: pruning must spare its inode.
         if target.present is not None:
@@ -47,6 +53,8 @@ class RenameAndCopyHandler:
             wanted = moved_over_bucket(moved, target.present, self._meta.format)
         moved = self._tree.relink_entry(context, target, moved, wanted, revision)
         self.record_arrival(target, moved)
+        if settings is not None:
+            apply_settings(self._tree, settings)
         return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, context: CommandContext, command: Copy) -> Result:

@@ -15,11 +15,11 @@ from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.bucket_replacement import find_deleted_bucket, with_configuration_of
+from raftfs.server.state.files.kept_settings import KeptSettings, apply_settings, find_settings
 from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, require_target_replaceable
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
-from raftfs.server.state.history.kept_settings import KeptSettings, apply_settings, find_settings
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -134,7 +134,9 @@ class Undeleter:
             predecessor = self._find_inode_deleted_later(source, revision)
         else:
             predecessor = None
-        return None if predecessor is None else find_settings(self._tree, context, target, predecessor)
+        if predecessor is None:
+            return None
+        return find_settings(self._tree, context, target, predecessor, "roll it back with `raftfs snapshot restore`")
 
     def _find_inode_deleted_later(self, path: str, revision: int) -> int | None:
         """Return the inode that a path had at ``revision``, if it was deleted by itself and is still in the trash."""

@@ -301,7 +301,7 @@ def _remove(s: CommandSource) -> c.Remove:
 
 def _rename(s: CommandSource) -> c.Rename:
     source, target = s.two_paths()
-    return c.Rename(source, target, s.often(), s.often(), s.if_match(source))
+    return c.Rename(source, target, s.often(), s.often(), s.if_match(source), s.is_new_option_set())
 
 
 def _copy(s: CommandSource) -> c.Copy:

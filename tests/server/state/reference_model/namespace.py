@@ -427,13 +427,31 @@ class Model:
         if source == target:
             return Expected(Code.OK, self.revision, command.target, node)
         entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(self.tree, source), source)
+        predecessors = self.subtree(self.tree, target) if command.keep_settings else {}
+        with_rules = [names for names in predecessors if lifecycle.in_effect(self, (*target, *names))]
+        self.check_kept_quotas(predecessors, source, target)
         code = Code.REPLACED if target in self.tree else Code.CREATED
         self.drop(target)
         self.add_parents(target, self.revision + 1)
         moved = {path: entry for path, entry in self.tree.items() if path[: len(source)] == source}
         self.drop(source)
         self.tree.update({target + path[len(source) :]: entry for path, entry in moved.items()})
-        return Expected(code, self.commit(), command.target, node)
+        revision = self.commit()
+        self.pass_settings_on(predecessors, with_rules, target)
+        return Expected(code, revision, command.target, node)
+
+    def check_kept_quotas(self, predecessors: dict[Names, ModelEntry], source: Names, target: Names) -> None:
+        codes = []
+        for names, old in predecessors.items():
+            limits = self.quotas.get(old.identity, (None, None))
+            new = self.tree.get((*source, *names))
+            before, after = (entries.subtree_usage(self.tree, (*top, *names)) for top in (target, source))
+            if limits != (None, None) and (new is None or not new.is_directory):
+                codes.append(Code.NOT_FOUND)
+            elif any(limit is not None and after[n] > max(limit, before[n]) for n, limit in enumerate(limits)):
+                codes.append(Code.QUOTA_EXCEEDED)
+        if codes:
+            raise ModelRejection(self.actual_code if self.actual_code in codes else codes[0])
 
     def copy(self, command: Copy) -> Expected:
         source, target, node = self.check_move(command)
@@ -610,6 +628,10 @@ class Model:
             expected = self.add_copy(tree, source, target, path_of_target, keeps_creation_time=True)
         else:
             expected = self.relink(tree, source, target, path_of_target)
+        self.pass_settings_on(predecessors, with_rules, target)
+        return expected
+
+    def pass_settings_on(self, predecessors: dict[Names, ModelEntry], with_rules: list[Names], target: Names) -> None:
         for names, node in self.subtree(self.tree, target).items():
             if not node.is_directory or names not in predecessors:
                 continue
@@ -617,7 +639,6 @@ class Model:
                 self.quotas[node.identity] = self.quotas.pop(predecessors[names].identity)
             if names in with_rules:
                 self.lifecycles[*target, *names] = self.lifecycles[*target, *names]._replace(since=self.revision)
-        return expected
 
     def subtree(self, tree: dict[Names, ModelEntry], top: Names) -> dict[Names, ModelEntry]:
         """Return the entries at and below ``top``, by their paths relative to it."""

@@ -56,7 +56,7 @@ def operation_factories(run: Comparison, rng: random.Random) -> list[tuple[int, 
         (3, lambda: Append(existing_path(run, rng), len(data), data=data)),
         (1, lambda: MakeDirectory(random_path(rng), parents=True)),
         (3, lambda: Remove(existing_path(run, rng), recursive=True)),
-        (2, lambda: Rename(existing_path(run, rng), random_path(rng), replace=True, parents=True)),
+        (2, lambda: Rename(existing_path(run, rng), random_path(rng), True, True, keep_settings=then % 2 == 1)),
         (2, lambda: Copy(existing_path(run, rng), random_path(rng), replace=True, parents=True)),
         (1, lambda: SetMetadata(existing_path(run, rng), {"k": str(then)})),
     ]
