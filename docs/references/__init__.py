@@ -55,6 +55,7 @@ PARTS: dict[str, Callable[[], str]] = {
         "BothSummary",
         "Change",
         "Credential",
+        "DiffSummary",
         "HeldLease",
         "Options",
         "Progress",

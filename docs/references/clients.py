@@ -11,7 +11,7 @@ from raftfs.client.api.namespace import Namespace, coroutine_methods
 TASKS = {
     "Read files": ("read", "read_text", "read_with_stat", "open"),
     "Write files": ("write", "write_text", "append", "update", "compose", "set_metadata"),
-    "Find and list files": ("stat", "exists", "isfile", "isdir", "list", "list_page", "glob", "walk"),
+    "Find and list files": ("stat", "exists", "isfile", "isdir", "list", "list_page", "glob", "walk", "diff"),
     "Create, move and delete": ("mkdir", "rename", "copy", "replacing", "remove", "rmdir"),
     "Transfer local files": ("put", "get", "put_tree", "get_tree"),
     "Coordinate programs": ("transaction", "transact", "lease", "watch", "revision"),

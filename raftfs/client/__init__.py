@@ -15,7 +15,7 @@ lazy from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextRe
 lazy from raftfs.client.api.leases import AsyncLease, HeldLease
 lazy from raftfs.client.api.transact import AsyncReadingTransaction, ReadingTransaction
 lazy from raftfs.client.api.transactions import Transaction
-lazy from raftfs.client.api.transfer import BothSummary, RestoreSummary, SyncSummary, TreeSummary
+lazy from raftfs.client.api.transfer import BothSummary, DiffSummary, RestoreSummary, SyncSummary, TreeSummary
 lazy from raftfs.client.api.watching import AsyncWatch
 lazy from raftfs.client.async_client import AsyncClient
 lazy from raftfs.client.blocking.client import Client, connect
@@ -36,6 +36,7 @@ __all__ = [
     "AsyncWriter",
     "BothSummary",
     "Client",
+    "DiffSummary",
     "Held",
     "HeldLease",
     "Options",

@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.client import api
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.omissions import Omissions, OnUnreadable, deferring_local_errors
-from raftfs.client.api.transfer import OnError, TreeSummary
+from raftfs.client.api.transfer import DiffSummary, OnError, TreeSummary
 from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
@@ -42,8 +42,10 @@ from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 lazy from raftfs.client.local import names as local_names
+lazy from raftfs.client.synchronization.directory_diff import diff_directories
 lazy from raftfs.common import name_hints
 
 
@@ -147,6 +149,43 @@ class AsyncClient(FileTransferMixin, Namespaces):
             await replacement.commit()
         finally:
             await replacement.close()
+
+    async def diff(
+        self,
+        old: StorePath,
+        new: StorePath | None = None,
+        *,
+        at: Moment | None = None,
+        until: Moment | None = None,
+        on_error: OnUnreadable | None = None,
+    ) -> DiffSummary:
+        """Compare two directories, or one directory at two points in time, with everything below them. The comparison
+        uses the stored hashes, so it rarely transfers file contents.
+
+        - ``new``: the directory to compare with. The default is ``old``, which then needs to exist at only one of the
+          two points in time.
+        - ``at``: the point in time for ``old``, as for ``read``. It is required without ``new``.
+        - ``until``: the point in time for ``new``. The default is now.
+        - ``on_error``: called with the path and the error of each file that cannot be compared, for example because
+          its version was pruned. Without it, such an error is raised.
+
+        Raises NotFound, NotADirectory, Pruned, InvalidRequest.
+        """
+        if new is None and at is None:
+            raise InvalidRequest(
+                'pass a second directory, or a past state such as at="yesterday"', outcome="not_applied"
+            )
+        omissions = Omissions(on_error)
+        found = await diff_directories(
+            self,
+            paths.normalize(old, argument="old"),
+            await self._resolve_revision(None, at),
+            paths.normalize(old if new is None else new, argument="new"),
+            await self._resolve_revision(None, until),
+            omissions,
+        )
+        omissions.raise_unless_reported()
+        return found
 
     async def put(
         self,

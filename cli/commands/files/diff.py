@@ -5,7 +5,8 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -23,8 +24,7 @@ from raftfs_cli.commands.files.transfer import SkippedFileReporter
 from raftfs_cli.selection import parse_location
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_omissions
-lazy from raftfs.client import AsyncClient, SyncSummary
-lazy from raftfs.client.synchronization import remote_sync
+lazy from raftfs.client import AsyncClient, DiffSummary
 
 _EXIT_DIFFERENT: Final = 1  # the same exit code as diff(1)
 
@@ -45,6 +45,10 @@ def diff(
         ),
     ] = None,
     at: revisions.AtOption = None,
+    until: Annotated[
+        str | None,
+        typer.Option("--until", metavar="TIME", help="Compare with NEW as of this time or snapshot, instead of now."),
+    ] = None,
 ) -> None:
     """Show the differences between two files, two directories, or two versions of one.
 
@@ -55,25 +59,29 @@ def diff(
     sides = _parse_diff_operands(old, new)
     if (since, at) != (None, None) and sides[0].local is not None:
         raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
+    if until is not None and sides[1].local is not None:
+        raise InvalidRequest(f"--until requires NEW to be in the store, but {new} is a local path")
+    if until is not None and (new, since, at) == (None, None, None):
+        raise InvalidRequest("--until requires --at, --revision or a second path")
 
     async def compare(client: AsyncClient) -> bool:
         past = await revisions.resolve_for_file(client, since, at)
+        later = await revisions.resolve_for_file(client, None, until)
         revision = past.get("revision", past.get("at"))
-        if new is None and await _is_or_was_directory(client, sides[0].path, revision):
-            if revision is None:
-                raise InvalidRequest(
-                    f"{old} is a directory: specify a past state (such as --at yesterday) or a second directory"
-                )
-            return _print_diff_and_return_equal(
-                await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision, omissions)
-            )
-        if new is None or not await _is_directory(client, sides[0]):
-            return await _diff_files_and_return_equal(client, *sides, same_file=new is None, past=past)
-        if revision is not None:
+        if not await _are_directories(client, *sides, revision, later.get("at")):
+            return await _diff_files_and_return_equal(client, *sides, same_file=new is None, past=past, later=later)
+        if new is None and revision is None:
             raise InvalidRequest(
-                "--revision and --at compare a directory with its own past state: omit the second directory"
+                f"{old} is a directory: specify a past state (such as --at yesterday) or a second directory"
             )
-        return await _diff_trees_and_return_equal(client, *sides)
+        if all(side.local is None for side in sides):
+            found = await client.diff(
+                sides[0].path, sides[1].path, at=revision, until=later.get("at"), on_error=omissions.add
+            )
+            return _print_diff_and_return_equal(found)
+        if past or later:
+            raise InvalidRequest("a local directory can be compared only with the current state of the store")
+        return await _diff_local_tree_and_return_equal(client, *sides)
 
     with reporting_omissions() as omissions:
         is_same = connection.run_with_client(compare)
@@ -93,25 +101,23 @@ def _parse_diff_operands(old: str, new: str | None) -> tuple[SyncSide, SyncSide]
     return found[0], found[-1]
 
 
-async def _is_directory(client: AsyncClient, side: SyncSide) -> bool:
-    return side.local.is_dir() if side.local is not None else await client.isdir(side.path)
-
-
-async def _is_or_was_directory(client: AsyncClient, path: str, revision: StoreRevision | None) -> bool:
-    """Return True if ``path`` is a directory or, if it is deleted, was one at ``revision``. Raises NotFound."""
-    try:
-        return (await client.stat(path)).type == "directory"
-    except NotFound:
-        if revision is None:
-            raise
-        return (await client.stat(path, at=revision)).type == "directory"
+async def _are_directories(
+    client: AsyncClient, old: SyncSide, new: SyncSide, at: StoreRevision | None, until: StoreRevision | None
+) -> bool:
+    """One path that is compared with itself has its later type, unless it was deleted by then. Raises NotFound."""
+    if old.local is not None:
+        return old.local.is_dir()
+    if old == new:
+        with suppress(NotFound):
+            return (await client.stat(new.path, at=until)).type == "directory"
+    return (await client.stat(old.path, at=at)).type == "directory"
 
 
 async def _diff_files_and_return_equal(
-    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, past: dict[str, Any]
+    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, past: dict[str, Any], later: dict[str, Any]
 ) -> bool:
     """Print the output of diff(1) for two files, and return True if they are equal. ``past`` selects a version of
-    ``old``, as from ``resolve_for_file``."""
+    ``old`` and ``later`` one of ``new``, as from ``resolve_for_file``."""
     program = shutil.which("diff")
     if program is None:
         raise ConfigError("comparing files requires the diff program: install diffutils")
@@ -122,7 +128,7 @@ async def _diff_files_and_return_equal(
         past = {"at": versions[1].at}
     with tempfile.TemporaryDirectory(prefix="raftfs-") as temp_dir:
         files, labels = [], []
-        for number, (side, options) in enumerate(((old, past), (new, {}))):
+        for number, (side, options) in enumerate(((old, past), (new, later))):
             label, file = str(side.local), side.local
             if file is None:
                 label = paths.normalize(side.path) + "".join(f"@{revision}" for revision in options.values())
@@ -145,29 +151,28 @@ async def _diff_files_and_return_equal(
     return done.returncode == 0
 
 
-async def _diff_trees_and_return_equal(client: AsyncClient, old: SyncSide, new: SyncSide) -> bool:
-    """Print the changes that ``raftfs sync`` would make, and return True if the directories are equal."""
-    how: dict[str, Any] = {"delete": True, "dry_run": True}
+async def _diff_local_tree_and_return_equal(client: AsyncClient, old: SyncSide, new: SyncSide) -> bool:
+    """Print the changes that ``raftfs sync`` would make, and return True if the directories are equal. Either direction
+    is a dry-run upload, because that reports the local files that cannot be compared."""
+    local = new.local or old.local
+    assert local is not None
+    stored = old.path if old.local is None else new.path
     skipped = SkippedFileReporter("compared")
-    found: SyncSummary
-    if new.local is not None:
-        found = await client.sync.put(new.local, old.path, follow_links=True, on_error=skipped.add, **how)
-    elif old.local is not None:  # also a dry-run upload, because that reports the local files that cannot be compared
-        back = await client.sync.put(old.local, new.path, follow_links=True, on_error=skipped.add, **how)
-        found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
+    plan = await client.sync.put(local, stored, delete=True, dry_run=True, follow_links=True, on_error=skipped.add)
+    only_stored = sorted({*plan.removed, *plan.kept})
+    if old.local is None:
+        found = DiffSummary(added=plan.added, changed=plan.changed, removed=only_stored)
     else:
-        found = await client.sync.copy(new.path, old.path, **how)
+        found = DiffSummary(added=only_stored, changed=plan.changed, removed=plan.added)
     return _print_diff_and_return_equal(found, skipped.entries) and not skipped.entries
 
 
-def _print_diff_and_return_equal(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
+def _print_diff_and_return_equal(found: DiffSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
     """Print the differences, and return True if there are none."""
-    removed = sorted({*found.removed, *found.kept})
-    marks = dict.fromkeys(found.added, "+") | dict.fromkeys(removed, "-")
-    marks |= dict.fromkeys({*found.changed} | ({*found.added} & {*removed}), "~")
-    result = {"added": found.added, "changed": found.changed, "removed": removed, "skipped": skipped}
-    output.result(result, *_difference_lines(marks))
-    return not marks
+    marks = dict.fromkeys(found.added, "+") | dict.fromkeys(found.removed, "-")
+    marks |= dict.fromkeys({*found.changed} | ({*found.added} & {*found.removed}), "~")
+    output.result({**asdict(found), "skipped": skipped}, *_difference_lines(marks))
+    return not found
 
 
 def _difference_lines(marks: dict[str, str]) -> Iterable[str]:

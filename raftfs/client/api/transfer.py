@@ -103,6 +103,22 @@ class SyncSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class DiffSummary:
+    """The result of ``diff``, which is false if there are no differences. Paths are sorted, and relative to the two
+    directories. A file that became a directory, or the reverse, is both removed and added."""
+
+    added: list[str]
+    """Files and directories that exist only in the new directory."""
+    changed: list[str]
+    """Files whose content, content type or metadata differ. Timestamps do not count."""
+    removed: list[str]
+    """Files and directories that exist only in the old directory."""
+
+    def __bool__(self) -> bool:
+        return bool(self.added or self.changed or self.removed)
+
+
+@dataclass(frozen=True, slots=True)
 class BothSummary:
     """The result of ``sync.both``. Paths are relative to the two directories."""
 

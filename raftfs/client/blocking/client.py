@@ -239,6 +239,7 @@ class Client(Configured, Namespaces, Blocking):
     get_tree = blocking_method(AsyncClient.get_tree)
 
     list_page = blocking_method(AsyncClient.list_page)
+    diff = blocking_method(AsyncClient.diff)
     revision = blocking_method(AsyncClient.revision)
 
     list = iterator_method(AsyncClient.list, is_eager=True)

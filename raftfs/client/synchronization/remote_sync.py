@@ -4,7 +4,6 @@ content is transferred; between two stores, content passes through this process.
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -75,22 +74,22 @@ async def sync_remote(
         return await _RemoteSyncRun(client, source, other, target, options, omissions).run()
 
 
-async def diff_since_revision(
-    client: StoreCalls, path: str, revision: StoreRevision, omissions: Omissions
-) -> SyncSummary:
-    """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
-    options = SyncOptions(
-        delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
-    )
-    sync_run = _RemoteSyncRun(client, path, client, path, options, omissions, since=revision)
-    found = await sync_run.run()
-    created = [
-        name
-        for name, entry in sync_run._source_entries.items()
-        if entry.type == "directory" and name not in sync_run._target_entries
-    ]
-    added = [name for name in (*found.added, *created) if paths.join(path, name) not in omissions.errors]
-    return replace(found, added=sorted(added))
+async def is_same_file(client: StoreCalls, revision: StoreRevision, entry: TreeEntry, existing: TreeEntry) -> bool:
+    """Return True if two files have the same content, content type and metadata, ignoring timestamps. This may
+    read ``entry`` with ``client`` at ``revision``."""
+    if entry.size != existing.size or entry.content_type != existing.content_type:
+        return False
+    if _metadata_without_times(entry) != _metadata_without_times(existing):
+        return False
+    if existing.type == "directory" or entry.chunks == existing.chunks:
+        return existing.type == "file"
+    if [length for _, length in entry.chunks] == [length for _, length in existing.chunks]:
+        return False
+    # A composed file may have the same content with different chunk boundaries.
+    for start, digest, length in chunks_with_offsets(existing.chunks):
+        if await hash_body(_RemoteFileRangeBody(client, entry.path, revision, start, length)) != digest:
+            return False
+    return True
 
 
 async def fetch_cluster_id(client: StoreCalls) -> str:
@@ -117,7 +116,7 @@ def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
 
 
 class _RemoteSyncRun:
-    """One run of ``sync.copy``. If ``since`` is given, the target is compared as it was at that revision."""
+    """One run of ``sync.copy``."""
 
     def __init__(
         self,
@@ -127,12 +126,10 @@ class _RemoteSyncRun:
         target: str,
         options: SyncOptions,
         omissions: Omissions,
-        *,
-        since: StoreRevision | None = None,
     ) -> None:
         self._client, self._source = client, source
         self._target_client, self._target = other, target
-        self._options, self._since = options, since
+        self._options = options
         self._omissions = omissions
         self._source_entries: RemoteEntries = {}  # as of _revision
         self._target_entries: RemoteEntries = {}  # as of _target_revision
@@ -144,11 +141,10 @@ class _RemoteSyncRun:
             return await self._run(source_holds, target_holds)
 
     async def _run(self, source_holds: ReadHolds, target_holds: ReadHolds) -> SyncSummary:
-        is_compared, options = self._since is not None, self._options
+        options = self._options
         self._source_entries, self._revision = await list_remote_tree(
             self._client,
             self._source,
-            missing_ok=is_compared,
             revision=options.revision,
             excluded=options.excluded,
             omissions=self._omissions,
@@ -156,7 +152,7 @@ class _RemoteSyncRun:
         )
         is_readable = not self._omissions.errors
         self._target_entries, self._target_revision = await list_remote_tree(
-            self._target_client, self._target, missing_ok=True, revision=self._since, omissions=self._omissions
+            self._target_client, self._target, missing_ok=True, omissions=self._omissions
         )
         if self._target_client is not self._client and self._target_entries:  # delta copies reuse their chunks
             target_holds.add(self._target, self._target_revision)
@@ -167,7 +163,7 @@ class _RemoteSyncRun:
 
         async def compare_file(name: str) -> None:
             entry, existing = files[name], self._target_entries.get(name)
-            is_same = existing is not None and await self._is_same_file(entry, existing)
+            is_same = existing is not None and await is_same_file(self._client, self._revision, entry, existing)
             is_newer = existing is not None and entry_mtime_ns(existing) > entry_mtime_ns(entry)
             plan.add_file(name, self._options, exists=existing is not None, is_same=is_same, is_newer=is_newer)
 
@@ -232,22 +228,6 @@ class _RemoteSyncRun:
         await transfer.for_each(batches, send_batch, min(concurrency, limits.CLIENT_BATCHES_AT_ONCE))
         await transfer.for_each(unsent, send, concurrency)
         return {name: size for name, size in sizes.items() if entries[name].path not in self._omissions.errors}
-
-    async def _is_same_file(self, entry: TreeEntry, existing: TreeEntry) -> bool:
-        """Return True if two files have the same content, content type and metadata, ignoring timestamps."""
-        if entry.size != existing.size or entry.content_type != existing.content_type:
-            return False
-        if _metadata_without_times(entry) != _metadata_without_times(existing):
-            return False
-        if existing.type == "directory" or entry.chunks == existing.chunks:
-            return existing.type == "file"
-        if [length for _, length in entry.chunks] == [length for _, length in existing.chunks]:
-            return False
-        # A composed file may have the same content with different chunk boundaries.
-        for start, digest, length in chunks_with_offsets(existing.chunks):
-            if await hash_body(_RemoteFileRangeBody(self._client, entry.path, self._revision, start, length)) != digest:
-                return False
-        return True
 
     async def _try_copy_batch(self, entries: list[TreeEntry], tally: Tally) -> bool:
         """Copy small files in one transaction. Return False if the store rejects it; the caller then copies the files

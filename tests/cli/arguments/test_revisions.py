@@ -39,6 +39,8 @@ def test_at_option_selects_a_past_state_in_every_command(raftfs: Raftfs, home: P
     assert "-old\n+newer\n" in raftfs("diff", f"{top}/changed", "--at", then).out.replace(
         "\\ No newline at end of file\n", ""
     )
+    assert raftfs("diff", top, "--at", "now", "--until", then).out == "~ changed\n+ gone\n- made\n"
+    assert raftfs("diff", f"{top}/gone", "--at", then, "--until", then).code == 0
     assert raftfs("get", "-r", f"{top}", "copy", "--at", then).code == 0
     assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", then).code == 0
     for directory in ("copy", "synced"):

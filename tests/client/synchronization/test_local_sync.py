@@ -12,8 +12,6 @@ import pytest
 
 from raftfs import AsyncClient, Client, Slice, errors, limits
 from raftfs.client import Progress
-from raftfs.client.api.omissions import Omissions
-from raftfs.client.synchronization.remote_sync import diff_since_revision
 from tests.support.stages import quick_first
 
 LARGE_FILE_BYTES = limits.CLIENT_COMPARED_BYTES_MIN + 5
@@ -159,24 +157,6 @@ async def test_update_keeps_the_newer_version_of_a_file(fs: AsyncClient, folder:
     done = await fs.sync.copy(folder, f"{folder}-2")
     assert (done.changed, done.newer) == (["small"], ["small"])
     assert (await fs.sync.copy(folder, f"{folder}-2")).unchanged == 3
-
-
-async def test_diff_since_revision_lists_added_changed_and_removed_paths(fs: AsyncClient, folder: str) -> None:
-    for name in ("gone/deep", "stays", "changes", "becomes-a-directory"):
-        await fs.write(f"{folder}/{name}", b"1", parents=True)
-    then = (await fs.stat(folder)).revision
-    then = max([then, *[entry.revision async for entry in fs.list(folder, recursive=True)]])
-    for path in ("gone", "becomes-a-directory"):
-        await fs.remove(f"{folder}/{path}", recursive=True)
-    await fs.write(f"{folder}/changes", b"2")
-    await fs.write(f"{folder}/becomes-a-directory/new", b"1", parents=True)
-    await fs.mkdir(f"{folder}/empty")
-    found = await diff_since_revision(fs, folder, then, Omissions())
-    assert found.added == ["becomes-a-directory/new", "empty"]
-    assert (found.changed, found.removed) == (["changes"], ["becomes-a-directory", "gone", "gone/deep"])
-    await fs.remove(folder, recursive=True)
-    found = await diff_since_revision(fs, folder, then, Omissions())
-    assert "stays" in {*found.removed, *found.kept}
 
 
 async def test_extra_files_in_the_target_are_removed_only_with_delete(fs: AsyncClient, folder: str, tree: Path) -> None:
