@@ -26,6 +26,7 @@ TESTED_ELSEWHERE = {
     "docs/how-to/embedding.md": "tests/embedded/test_guide.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
+    "docs/how-to/data-sets.md": "tests/system/ecosystem/test_data_sets.py",
     "docs/how-to/testing.md": "tests/testing/test_plugin.py",
     "docs/how-to/recipes.md": "tests/system/s3_clients/test_recipes.py",
     "docs/how-to/smb-sftp.md": "tests/interfaces/mount/test_smb_and_sftp.py",
