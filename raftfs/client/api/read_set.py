@@ -80,9 +80,9 @@ class ReadSet:
         self._entries.setdefault(normal, _condition_for(normal, entry))
         return True
 
-    async def stat(self, tx: Transaction, path: StorePath) -> Entry:
+    async def stat(self, tx: Transaction, path: StorePath, author: bool) -> Entry:
         normal = paths.normalize(path)
-        entry = await self._fetch(tx, normal, self._client.stat)
+        entry = await self._fetch(tx, normal, partial(self._client.stat, author=author))
         self._entries[normal] = Precondition(path=normal, type=entry.type, revision=entry.revision)
         return entry
 

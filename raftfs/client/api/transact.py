@@ -77,9 +77,9 @@ class AsyncReadingTransaction(_WithReads):
         """Return True if there is a file or directory at the path."""
         return await self._reads.exists(self, path)
 
-    async def stat(self, path: StorePath) -> Entry:
+    async def stat(self, path: StorePath, *, author: bool = False) -> Entry:
         """Return the entry for a path."""
-        return await self._reads.stat(self, path)
+        return await self._reads.stat(self, path, author)
 
     async def list(
         self, path: StorePath = "/", *, recursive: bool = False, glob: str | None = None
@@ -121,9 +121,9 @@ class ReadingTransaction(_WithReads):
         """Return True if there is a file or directory at the path."""
         return self._run_on_loop(self._reads.exists(self, path))
 
-    def stat(self, path: StorePath) -> Entry:
+    def stat(self, path: StorePath, *, author: bool = False) -> Entry:
         """Return the entry for a path. For a directory, this reads its own attributes, not what is below it."""
-        return self._run_on_loop(self._reads.stat(self, path))
+        return self._run_on_loop(self._reads.stat(self, path, author))
 
     def list(self, path: StorePath = "/", *, recursive: bool = False, glob: str | None = None) -> builtins.list[Entry]:
         """Return the entries of a directory. This counts as one read of everything below it, at any depth."""

@@ -20,7 +20,7 @@ ONLY_IN_TRANSACTIONS = {"require", "set_version_id", "set_imported"}
 ONLY_FOR_SINGLE_CALLS = {
     *("lease", "timeout"),  # arguments of the whole transaction
     *("consistency", "max_staleness", "revision", "at"),  # it has one revision
-    *("ack", "checksum", "progress", "in_place"),  # options of a request, not of an operation
+    *("ack", "checksum", "progress", "in_place", "page_size"),  # options of a request, not of an operation
 }
 NAMES = {"io": io, "os": os, "THIS": __file__}
 FAILING_CALLS = {
@@ -28,6 +28,8 @@ FAILING_CALLS = {
     "read_text": ["'AT/none'"],
     "read_with_stat": ["'AT/d'"],
     "exists": ["'AT//f'"],
+    "stat": ["'AT/none'", "'AT/f/x'"],
+    "list": ["'AT/none'", "'AT/f'"],
     "write": [
         "'AT/f', b'', if_absent=True",
         "'AT/f', bytes(2_000_000), if_absent=True",
