@@ -5,7 +5,7 @@ import urllib.request
 from collections import Counter
 from collections.abc import Callable
 
-from raftfs import Client
+from raftfs import Client, ReadingTransaction
 
 _COUNT = re.compile(r'raftfs_http_request_seconds_count\{.*route="(files|dirs|leases?|waiters)".*\} (\S+)')
 _TRIES = 5
@@ -46,3 +46,18 @@ def test_free_lease_takes_one_acquisition_and_one_release(blocking: Client, serv
             pass
 
     assert count_requests(server_url, hold) == {"leases": 1, "lease": 1}
+
+
+def test_source_of_a_move_into_a_directory_is_looked_up_once(blocking: Client, server_url: str, folder: str) -> None:
+    blocking.mkdir(f"{folder}/d", parents=True)
+    for number in range(20):
+        blocking.write(f"{folder}/queue/{number}", b"", parents=True)
+
+    def move(tx: ReadingTransaction) -> None:
+        for number in range(20):
+            if not tx.exists(f"{folder}/d/{number}"):
+                tx.rename(f"{folder}/queue/{number}", f"{folder}/d/")
+
+    before = served(server_url)
+    blocking.transact(move)
+    assert (served(server_url) - before).total() < 4 * 20

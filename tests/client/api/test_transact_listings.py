@@ -6,9 +6,14 @@ from contextlib import suppress
 import pytest
 
 from raftfs import AsyncClient, AsyncReadingTransaction, Client, ReadingTransaction, errors
-from tests.client.api.test_request_counts import served
-from tests.client.api.test_transact import at as at
 from tests.support.clusters import run_cluster, wait_until
+
+
+@pytest.fixture
+def at(blocking: Client, folder: str) -> str:
+    for name in ("a", "d/x"):
+        blocking.write(f"{folder}/{name}", b"old", parents=True)
+    return folder
 
 
 def names(reader: Client | ReadingTransaction, directory: str) -> list[str]:
@@ -83,20 +88,6 @@ async def test_stat_of_a_directory_reads_only_its_own_attributes(fs: AsyncClient
     await fs.transact(function)
     assert seen == [{}, {"k": "v"}]
     assert [entry.path for entry in await fs.transact(lambda tx: tx.list(at, glob="l*"))] == [f"{at}/log"]
-
-
-def test_source_of_a_move_into_a_directory_is_looked_up_once(blocking: Client, server_url: str, at: str) -> None:
-    for number in range(20):
-        blocking.write(f"{at}/queue/{number}", b"", parents=True)
-
-    def move(tx: ReadingTransaction) -> None:
-        for number in range(20):
-            if not tx.exists(f"{at}/d/{number}"):
-                tx.rename(f"{at}/queue/{number}", f"{at}/d/")
-
-    before = served(server_url)
-    blocking.transact(move)
-    assert (served(server_url) - before).total() < 4 * 20
 
 
 @pytest.fixture(scope="module")
