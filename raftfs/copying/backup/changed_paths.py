@@ -1,7 +1,7 @@
 """The paths that a backup has to read from the cluster, because they may differ from those in its base."""
 
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -95,12 +95,19 @@ async def add_reported_changes(
 ) -> None:
     """Add the changes of the revisions (``since``, ``until``], and those without an event that follow ``cursor``. Add
     the sources of copies to ``copied``. Raises Pruned if the cluster no longer knows them all."""
+    async for page in iter_change_pages(client, since, until, cursor):
+        await run_in_thread(_add_page, page, changed, copied)
+
+
+async def iter_change_pages(
+    client: AsyncClient, since: int, until: int, cursor: str | None
+) -> AsyncIterator[shapes.ChangedPaths]:
     while True:
         query = {"since": str(since), "until": str(until)}
         if cursor is not None:
             query["after"] = cursor
         page = await _fetch_page(client, query)
-        await run_in_thread(_add_page, page, changed, copied)
+        yield page
         if not page.has_more:
             return
         if page.revision == since and cursor in (None, page.cursor):

@@ -1,13 +1,27 @@
-"""Applies an object lock with ordinary requests. That never weakens the protection that a version already has."""
+"""Reads the object locks of one cluster and applies them to another, for backups and replication. Applying a lock
+never weakens the protection that a version already has."""
 
 import time
+from collections.abc import AsyncGenerator
 from typing import Final
 
 from raftfs.client import AsyncClient
 from raftfs.common.revisions import FileRevision
 from raftfs.models import ObjectLock
+from raftfs.models.object_lock import LockedVersion
 
 _TRANSIT_MS: Final = 1000  # a cluster rejects a retention that has ended by the time the request arrives
+
+
+async def iter_locked_versions(client: AsyncClient, path: str) -> AsyncGenerator[LockedVersion]:
+    """Yield the locked versions at or below a path, sorted by path and then oldest first."""
+    cursor = None
+    while True:
+        page = await client.admin.retention.list(path, cursor=cursor)
+        for version in page.versions:
+            yield version
+        if (cursor := page.next) is None:
+            return
 
 
 def missing_protection(present: ObjectLock | None, wanted: ObjectLock) -> ObjectLock | None:

@@ -13,6 +13,10 @@ from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.request import json_request
 from raftfs.copying.replication import fail_back, follow, promote, read_status
+from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter
+from raftfs.copying.replication.files.contents import SourceReader
+from raftfs.copying.replication.lock_matching import ObjectLockMatcher
+from raftfs.copying.replication.target import Standby
 from raftfs.models.lifecycle import Lifecycle, LifecycleRule
 from raftfs.server.state.rules import LOCKED_ENTRY_COST_COPIES
 from tests.copying.replication.clusters import interrupt_large_change, read_files
@@ -83,15 +87,28 @@ async def test_running_replicator_copies_locks_although_they_cause_no_events(sit
         await running
 
 
-async def test_locks_in_a_partly_replicated_directory_are_copied(sites):
+async def test_locks_in_a_partly_replicated_directory_are_read_again_only_where_they_change(sites):
     source, target = sites
     for site in sites:
         await enable(site, "/worm")
     for name in "abc":
         await source.write(f"/worm/part/{name}", name.encode(), parents=True)
     await catch_up(sites, ["/worm/part"])
-    await source.admin.retention.hold("/worm/part/b", True)
-    await catch_up(sites, ["/worm/part"])
+    listed = []
+
+    async def record(path, **options):
+        listed.append(path)
+        return await source.admin.retention.list(path, **options)
+
+    standby = await Standby.load(target)
+    async with AsyncClient(source.options.endpoints) as recording:
+        recording.admin.retention.list = record
+        replicator = ObjectLockMatcher(SourceReader(recording, BandwidthLimiter([]), 1), standby)
+        for _ in range(2):
+            await replicator.replicate_locks()
+        await source.admin.retention.hold("/worm/part/b", True)
+        await replicator.replicate_locks()
+    assert listed == ["/worm/part", "/worm/part/b"]
     assert list(await locks(target)) == [("/worm/part/b", b"b")]
 
 
