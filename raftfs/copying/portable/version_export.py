@@ -154,6 +154,8 @@ async def pair_histories(
 async def read_version(client: AsyncClient, version: StoredVersion) -> bytes | SeekableBody:
     """Return the data of an exported version, or a body that reads it on demand. Either raises NotFound if the version
     has been deleted since."""
+    if version.data is not None:
+        return version.data
     body = _VersionBody(client, version)
     if body.size > limits.INLINE_BYTES_MAX:
         return body

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftfs import limits
 from raftfs.client import Transaction
 from raftfs.client.http.body import SeekableBody
 from raftfs.common.buckets import NULL_ID
@@ -77,6 +78,7 @@ class VersionComparison:
             self.surplus.discard(path)
             self._report_surplus(originals[path], copies[path])
 
+        originals |= await self._read_missing_data(originals, copies)
         failures = await self._write(originals, copies, locks=True)
         for failure in failures:
             self._report_failure(failure)
@@ -186,6 +188,23 @@ class VersionComparison:
         if records and records[-1].is_current and present is not None and present.is_current:
             records[-1] = replace(present, lock=records[-1].lock)
         return records
+
+    async def _read_missing_data(
+        self, originals: dict[str, KeyHistory], copies: dict[str, KeyHistory]
+    ) -> dict[str, KeyHistory]:
+        """Return the histories that have small versions to copy, with their data, to save a request for each."""
+        missing = list[StoredVersion]()
+        for path, original in originals.items():
+            matches = match_versions(self._records_for(original, copies[path]), copies[path].versions)
+            missing += [one for one, match in zip(original.versions, matches, strict=True) if match is None]
+        missing = [one for one in missing if not one.record.is_marker]
+        if not missing or sum(one.record.size for one in missing) > 8 * limits.CHUNK_BYTES:
+            return {}
+        paths = sorted({one.record.path for one in missing})
+        if sum(len(originals[path].versions) for path in paths) > 4 * len(missing):  # most of the data would be wasted
+            return {}
+        since = min(one.revision for one in missing) - 1
+        return await read_histories(self._reader.source, paths, revision=self._reached, chunks=True, data_since=since)
 
     async def _write(
         self, originals: dict[str, KeyHistory], copies: dict[str, KeyHistory], *, locks: bool
