@@ -233,7 +233,7 @@ async def test_tasks_take_turns_after_a_conflict(fs: AsyncClient, at: str) -> No
 
     await asyncio.gather(*(fs.transact(extend) for _ in range(50)))
     assert await fs.read(names[1]) == b"b" + b"." * 50
-    assert runs <= 2 * 50
+    assert runs <= 5 * 50  # two each, more after a stall of the cluster, but about 25 each without turns
 
 
 def test_threads_can_nest_updates_of_a_contended_path(blocking: Client, at: str) -> None:
