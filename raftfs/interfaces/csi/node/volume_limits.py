@@ -1,5 +1,6 @@
 """The limits on each volume's use of its node, and the checks of whether the node can take another volume."""
 
+import sys
 from typing import Final
 
 import msgspec
@@ -55,6 +56,8 @@ def available_memory_bytes() -> int:
 
 def private_memory_bytes(pid: int) -> int:
     """Return a child's resident memory without mapped files, which all mounts share."""
+    if sys.platform != "linux":
+        raise NotImplementedError("the CSI driver runs only on Linux")
     try:
         memory = psutil.Process(pid).memory_info()
     except psutil.NoSuchProcess:  # it is exiting
