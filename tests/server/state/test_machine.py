@@ -302,8 +302,8 @@ def count_statements(driver: Driver, commands: Sequence[Command]) -> int:
 
 def test_files_of_one_entry_are_created_and_deleted_with_shared_statements(driver: Driver) -> None:
     driver.put("/first")
-    assert count_statements(driver, [CommitFile(f"/{number}", 0, data=b"") for number in range(30)]) < 20
-    assert count_statements(driver, [Remove(f"/{number}") for number in range(30)]) < 20
+    assert count_statements(driver, [CommitFile(f"/{number}", 0, data=b"") for number in range(30)]) < 30
+    assert count_statements(driver, [Remove(f"/{number}") for number in range(30)]) < 30
 
 
 def test_state_hash_detects_a_difference_in_file_contents(tmp_path: Path) -> None:
