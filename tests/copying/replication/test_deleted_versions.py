@@ -76,3 +76,17 @@ async def test_a_failback_withholds_what_the_promoted_cluster_has_deleted(sites)
     await fail_back(new, old)
     await catch_up((new, old))
     assert await read_history(old, "/f") == [b"public"]
+
+
+async def test_restoring_needs_no_versioning_in_a_bucket_that_the_standby_has_created(sites):
+    source, target = sites
+    leaked = await source.write("/bucket/d/f", b"secret", parents=True)
+    await catch_up(sites, ["/bucket/d"])
+    await source.remove("/bucket/d/f")
+    await source.history.delete("/bucket/d/f", leaked.revision)
+    await catch_up(sites, ["/bucket/d"])
+    await promote(target)
+    assert await restore_withheld(target) == 1
+    assert await read_history(target, "/bucket/d/f") == [b"secret"]
+    await target.trash.restore("/bucket/d/f")
+    assert await target.read("/bucket/d/f") == b"secret"

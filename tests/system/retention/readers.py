@@ -150,13 +150,18 @@ def _standby(site: Site, directory: str) -> Reading:
         for report in reports:
             site.fs.write("/report", report)
         next(running, None)
-    initial_copy = _read_other_cluster(site, directory)  # catching up withholds what was deleted permanently
     caught_up = run_raftfs(site.cluster, *command)
     assert caught_up.returncode == 0, caught_up.stderr
-    versions = site.other_fs.history.list("/report").versions
-    copied_reports = [site.other_fs.read("/report", at=one.at) for one in reversed(versions)]
-    assert copied_reports == reports, "versions that the source still has are missing"
-    yield initial_copy
+    for verb in ("promote", "restore-withheld"):  # the standby hides what the source has deleted permanently
+        done = run_raftfs(site.other, "replicate", verb, "--to", site.other.url)
+        assert done.returncode == 0, done.stderr
+
+    def read_versions(path: str) -> list[bytes]:
+        versions = site.other_fs.history.list(path).versions
+        return [site.other_fs.read(path, at=one.at) for one in reversed(versions)]
+
+    assert read_versions("/report") == reports, "versions that the source still has are missing"
+    yield [read_versions(f"{directory}/{number}")[0] for number in range(len(_TREE))]
 
 
 READERS = {

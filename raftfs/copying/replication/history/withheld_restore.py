@@ -203,7 +203,9 @@ class _Restore:
         else:  # withheld versions can outlast the history of their bucket
             policies = await self._client.admin.history_policies.list()
             has_policy = any(paths.is_inside(oldest.path, one.path) for one in policies)
-            is_lost = oldest.modified_ms < current.created_ms and not has_policy
+            # The time alone is no evidence: a standby creates the directories above a replicated path by itself.
+            is_newer = oldest.modified_ms < current.created_ms and oldest.position < current.revision
+            is_lost = is_newer and not has_policy
         if is_lost:
             command = shlex.join(["raftfs", "bucket", "set", bucket[1:], "--versioning"])
             raise Conflict(
@@ -256,7 +258,9 @@ class _Restore:
             repairs = {}
             for path, history in (await read_histories(self._client, pending, chunks=True)).items():
                 repair = plan_repair(self._journal.released[path], history)
-                if repair is None:
+                # Without versioning, no deletion makes a version current, so a deleted file stays in the history.
+                stays_deleted = isinstance(repair, Reinstate) and buckets.bucket_of(path) not in self._versioned
+                if repair is None or stays_deleted:
                     self._finish(history)
                 elif isinstance(repair, Reinstate) and repair == previous.get(path):
                     self._fail(path, "a directory has its name, or a file has the name of one of its directories")
