@@ -364,14 +364,34 @@ async def write_after_reads(path: str, tx: raftfs.AsyncReadingTransaction) -> No
     await tx.read("/tree/large", stop=10)
     await tx.read_text("/tree/large", errors="replace")
     await tx.read_with_stat("/tree/large")
+    await tx.stat("/tree/a")
+    await tx.list("/tree")
     tx.remove(path, missing_ok=True)
     tx.write(path, LARGE)
 
 
-@covers("transact " + methods_of("AsyncReadingTransaction", "exists read read_text read_with_stat"))
+@covers("transact " + methods_of("AsyncReadingTransaction", "exists list read read_text read_with_stat stat"))
 async def transaction_that_reads(trial: Trial) -> None:
     await trial.cancel(lambda: trial.fs.transact(partial(write_after_reads, trial.path)))
     await trial.assert_absent_or(LARGE)
+
+
+@covers("replacing")
+async def replacement_of_a_directory(trial: Trial) -> None:
+    async def publish() -> None:
+        async with trial.fs.replacing(f"{trial.path}/set") as staged:
+            await trial.fs.write(f"{staged}/new", b"")
+
+    await trial.fs.write(f"{trial.path}/set/old", b"", parents=True)
+    await trial.cancel(publish)
+    await asyncio.gather(*trial.fs._transport.channel._cleanups)
+    found = [entry.path.removeprefix(trial.path) async for entry in trial.fs.list(trial.path, recursive=True)]
+    assert found in (["/set", "/set/old"], ["/set", "/set/new"])
+
+
+@covers("diff")
+async def comparison_of_directories(trial: Trial) -> None:
+    await trial.cancel(lambda: trial.fs.diff("/tree", "/tree/d"))
 
 
 def transaction_that_puts(local: Path, path: str) -> Transaction:
