@@ -230,9 +230,11 @@ async def test_transfer_to_an_unreachable_server_times_out(body: str) -> None:
     data = {"small": b"x", "large": b"x" * 3_000_000, "streamed": stream()}[body]
     async with AsyncClient(unused_url(), deadline_s=0.5) as fs:
         # Unavailable if the deadline passes between attempts, DeadlineExceeded if it passes during one.
-        with pytest.raises((errors.Unavailable, errors.DeadlineExceeded)) as caught:
+        with pytest.raises((errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)) as caught:
             await fs.write("/a", data)
-        assert caught.value.outcome == "not_applied"
+        # A small body is handed over with its request, so an attempt that is interrupted may have sent it.
+        is_interrupted = body == "small" and isinstance(caught.value.__cause__, TimeoutError)
+        assert caught.value.outcome == ("unknown" if is_interrupted else "not_applied")
 
 
 async def test_a_retry_after_past_the_deadline_is_not_waited_for(scripted: ScriptedServer, quick: AsyncClient) -> None:

@@ -123,14 +123,12 @@ async def test_members_are_ranked_again_after_a_failover(
     assert (await site.count_reads(fs, 40))["n2"] >= 30
 
 
-async def test_routes_outlast_the_endpoint(
-    site: ProxiedCluster, fs: AsyncClient, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await site.count_reads(fs, 20)
+async def test_routes_outlast_the_endpoint(site: ProxiedCluster, fs: AsyncClient) -> None:
+    async with asyncio.timeout(60):
+        while "frontend" in await site.count_reads(fs, 20):  # a discovery can time out on a busy machine
+            pass
     await site.proxies["frontend"].stop()
-    loop = asyncio.get_running_loop()
-    now_s = loop.time
-    monkeypatch.setattr(loop, "time", lambda: now_s() + 61)
+    fs._transport.channel.router._discovered_s -= 61  # a step of the loop's clock would also affect the nodes
     await site.count_reads(fs, 1, timeout=5)
 
 
