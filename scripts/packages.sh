@@ -25,6 +25,7 @@ need git git
 need haproxy haproxy
 need ip iproute2
 need jar default-jdk-headless
+need jq jq
 need litmus litmus
 need mkfs.btrfs btrfs-progs
 need mkfs.ext4 e2fsprogs

@@ -32,6 +32,7 @@ TESTED_ELSEWHERE = {
     "docs/how-to/smb-sftp.md": "tests/interfaces/mount/test_smb_and_sftp.py",
     "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",
     "docs/operations/off-site-backup.md": "tests/system/recovery/test_off_site.py",
+    "docs/reference/damage-checks.md": "tests/docs/test_damage_checks_page.py",
     "docs/reference/python.md": "signatures, no examples",
 }
 
