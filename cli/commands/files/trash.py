@@ -41,9 +41,9 @@ def list_deleted(
     print_deleted_entries(path, glob, human=human, null=null)
 
 
-@app.command()
+@app.command("restore")
 @connection.with_client_options
-def restore(
+def undelete(
     path: Annotated[str, store_paths.path_argument(help="A file, a directory or a pattern.")],
     target: history.RestoreTarget = None,
     revision: history.RestoreRevision = None,
