@@ -16,6 +16,7 @@ import yaml
 from botocore.config import Config
 
 from raftfs import Client, LocalCluster, limits
+from raftfs.common import encryption
 from raftfs.common.net import certificates
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing.ports import HOST
@@ -105,6 +106,7 @@ def _make_cluster(site_folder: Path, disks: list[Path]) -> LocalCluster:
     # LocalCluster would otherwise replace a node's default with a small reserve.
     reserve = min(shutil.disk_usage(disks[0]).total * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
     settings = {"reserve_bytes": reserve, "times": playbooks["raftfs_node_times"], **playbooks["raftfs_node_settings"]}
+    settings["backup_recipients"] = [encryption.create_identity_file(site_folder / "backup.key")]
     return SandboxedCluster(len(disks), folder, visible=site_folder, tls=True, auth=True, workers=0, **settings)
 
 
