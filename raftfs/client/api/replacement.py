@@ -14,7 +14,7 @@ from raftfs import errors
 from raftfs.client.api.leases import Leases
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.http.cancellation import clean_up
+from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.common.paths import StorePath
@@ -94,7 +94,9 @@ class Replacement:
             tx.copy(self._target, self.staged)
         else:
             tx.mkdir(self.staged)
-        result = await self._client._commit(tx, timeout=self._timeout)
+        # After a cancellation, the deletion in ``close`` can overtake this request.
+        creating = self._client._commit(tx, timeout=self._timeout)
+        result = await create_or_undo(self._client._transport, creating, lambda _: self._remove(self._workspace))
 
         *_, workspace, _ = result.results
         self._conditions = [Precondition(path=self._workspace, revision=workspace.revision)]
@@ -169,5 +171,8 @@ class Replacement:
                     await self._remove_and_release(entry.path, lease.token)
 
     async def _remove_and_release(self, workspace: str, token: int) -> None:
-        await self._client.remove(workspace, recursive=True, missing_ok=True, timeout=self._timeout)
+        await self._remove(workspace)
         await self._leases.release(workspace, token, timeout=self._timeout)
+
+    async def _remove(self, workspace: str) -> None:
+        await self._client.remove(workspace, recursive=True, missing_ok=True, timeout=self._timeout)
