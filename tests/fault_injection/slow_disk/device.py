@@ -8,6 +8,7 @@ import errno
 import fcntl
 import json
 import os
+import random
 import subprocess
 import sys
 import tempfile
@@ -23,7 +24,8 @@ from tests.fault_injection.slow_disk.model import DiskModel
 
 _LOOP_CTL_ADD: Final = 0x4C80
 _LOOP_CTL_REMOVE: Final = 0x4C81
-_LOOP_NUMBERS: Final = range(500, 1000)  # `losetup --find` of other programs prefers lower ones
+_LOOP_NUMBERS: Final = range(500, 1_000_000)  # `losetup --find` of other programs prefers lower ones
+_LOOP_ATTEMPTS: Final = 10
 _BUSY_S_MAX: Final = 30.0
 _SATA_QUEUE_SETTINGS: Final = {
     "scheduler": "mq-deadline",
@@ -88,7 +90,8 @@ def _attach_loop_device(file: Path, cleanup: ExitStack) -> str:
 
 
 def _add_loop_device(control: int) -> int:
-    for number in _LOOP_NUMBERS:
+    """Choose the number at random, so that a concurrent test does not reuse the name of a removed disk."""
+    for number in random.sample(_LOOP_NUMBERS, _LOOP_ATTEMPTS):
         with suppress(FileExistsError):
             return fcntl.ioctl(control, _LOOP_CTL_ADD, number)
     raise OSError(errno.ENOSPC, "too many loop devices")
