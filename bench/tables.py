@@ -8,10 +8,11 @@ from bench.results import RAFTFS, Machine, Result, Row
 _COUNT_UNITS = ("", "connections", "elections", "transfers")
 
 
-def render(result: Result) -> str:
+def render(result: Result, *, with_costs: bool = True) -> str:
     """Return a table of the main values, a table of latency and CPU time if they were measured, and the command."""
     parts = [_values_table(result)] if result.rows else []
-    if any(row.median(column, "cpu_ms") is not None for row in result.rows.values() for column in row.samples):
+    costs = (row.median(column, "cpu_ms") for row in result.rows.values() for column in row.samples)
+    if with_costs and any(cost is not None for cost in costs):
         parts += _costs_table(result)
     if result.retries:
         counts = "; ".join(f'{count:,} in the column "{column}"' for column, count in result.retries.items())

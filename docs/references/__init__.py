@@ -89,6 +89,7 @@ PARTS: dict[str, Callable[[], str]] = {
     # The comparison with an earlier release is a check, so its figures are not published.
     **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES if name != "release"},
     "summary of results": performance.render_summary,
+    "lost workloads": performance.render_losses,
     "busiest processes": performance.render_busiest,
     "upload ceiling": performance.render_upload_ceiling,
     "costs of many files": performance.render_costs_of_many_files,

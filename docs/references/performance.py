@@ -40,12 +40,32 @@ def render_summary() -> str:
     return tables.table(["workload", "raftfs", "compared with", "speedup"], rows)
 
 
+def render_losses() -> str:
+    """Return a table of all workloads in which a peer was faster in each of several rounds."""
+    rows = []
+    for result in _load(sets.TIME_SHARES):
+        for peer in result.peers:
+            lost = [name for name, row in result.rows.items() if is_conclusive_loss(row, peer)]
+            if lost:
+                rows.append([peer, f"`{result.name}`", "; ".join(lost)])
+    rows.sort()
+    return tables.table(["faster system", "set", "workloads"], rows)
+
+
+def is_conclusive_loss(row: results.Row, peer: str) -> bool:
+    speedups = row.speedups([peer])
+    if speedups is None or len(row.samples[peer]) < 2:
+        return False
+    _, _, best_round = speedups
+    return best_round < 1
+
+
 def render_set(name: str) -> str:
     if (result := results.load(RESULTS, name)) is None:
         return f"No results are published for this set. To measure it, run `make bench BENCH={name}`."
     image = "![Bar chart of the S3 throughput in the following table](performance/s3.svg)\n\n" if name == "s3" else ""
     gateway = " The S3 gateway uses local reads." if name in _SETS_WITH_LOCAL_READS else ""
-    return image + tables.render(result) + gateway
+    return image + tables.render(result, with_costs=False) + gateway
 
 
 def render_upload_ceiling() -> str:

@@ -21,6 +21,7 @@ from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
 from bench.stores import PAGE_KEYS, StatusError, Store
 from bench.throttle import throttled
+from docs.references.performance import is_conclusive_loss
 from tests.support.repository import ROOT
 
 MACHINE = Machine("2026-01-01", "a CPU", 2, 8, "6.1", "3.11.2", 0.5, 0.0)
@@ -112,6 +113,14 @@ def test_speedup_is_relative_to_the_best_peer_for_rates_and_durations() -> None:
     assert row("/s", **values).speedups(["low", "high"]) == (0.5, 0.25, 1.0)
     assert row("s", **values).speedups(["low", "high"]) == (0.25, 0.125, 0.5)
     assert row("s", raftfs=[1.0]).speedups(["low"]) is None
+
+
+def test_loss_is_conclusive_only_in_each_of_several_rounds() -> None:
+    assert is_conclusive_loss(row("/s", raftfs=[1.0, 3.0], peer=[2.0, 4.0]), "peer")
+    assert is_conclusive_loss(row("s", raftfs=[2.0, 4.0], peer=[1.0, 3.0]), "peer")
+    assert not is_conclusive_loss(row("/s", raftfs=[1.0, 1.0, 5.0], peer=[2.0, 2.0, 4.0]), "peer")
+    assert not is_conclusive_loss(row("/s", raftfs=[1.0], peer=[2.0]), "peer")
+    assert not is_conclusive_loss(row("/s", raftfs=[1.0, 1.0]), "peer")
 
 
 def test_speedup_over_the_first_peer_has_its_own_column() -> None:
