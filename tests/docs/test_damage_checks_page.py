@@ -1,4 +1,4 @@
-"""The scripts of "Checks for damage" list the shares that need a review, and no others."""
+"""The scripts of the changelog's checks for damage list the shares that need a review, and no others."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.support.repository import ROOT
 
 pytestmark = [pytest.mark.cluster, pytest.mark.deep]
 
-NAME = "docs/reference/damage-checks.md"
+NAME = "CHANGELOG.md"
 SETUP = """
 raftfs dev up --auth --nodes 1 --detach --dir checked --port 7400
 export RAFTFS_TOKEN=@checked/token
