@@ -1,4 +1,4 @@
-"""Run the tests nearest to the changes in this work tree, and name those that remain (docs/design/testing.md).
+"""Run the tests nearest to the changes in this work tree, and name those that remain (tests/README.md).
 
 The changes are those since the branch left the base revision, including uncommitted and untracked files. This script
 uses only the standard library, because the commands that it runs create the virtual environment.

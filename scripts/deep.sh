@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests of `make test-deep`, which take too long for every change (docs/design/testing.md). Needs root.
+# The tests of `make test-deep`, which take too long for every change (tests/README.md). Needs root.
 #
 #   scripts/deep.sh                        the parts that have not passed for the present source
 #   scripts/deep.sh --list                 what has passed, and what remains

@@ -1,4 +1,4 @@
-"""Setup for all tests: assigns each test to a stage (docs/design/testing.md), and isolates the clients' state files."""
+"""Setup for all tests: assigns each test to a stage (tests/README.md), and isolates the clients' state files."""
 
 import gc
 import itertools

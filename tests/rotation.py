@@ -1,4 +1,4 @@
-"""``python -m tests.rotation [SLICE]``: run one slice of the deep tests (docs/design/testing.md).
+"""``python -m tests.rotation [SLICE]``: run one slice of the deep tests (tests/README.md).
 
 The deep cases are divided into groups by their path, and the cases of a group are dealt to its slices like cards. Slow
 cases tend to be neighbors, so this spreads them without a table of durations, and a new test needs no entry here.
@@ -25,7 +25,7 @@ class Group:
 
     paths: tuple[str, ...]
     slices: int
-    """Raise this when the slices of the group exceed the time that docs/design/testing.md allows them."""
+    """Raise this when the slices of the group exceed the time that tests/README.md allows them."""
 
 
 GROUPS = (  # a case belongs to the first group that has its path

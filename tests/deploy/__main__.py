@@ -1,4 +1,4 @@
-"""``python -m tests.deploy``: the deploy test (docs/design/fault-injection.md). Requires root and Debian packages.
+"""``python -m tests.deploy``: the deploy test (tests/README.md). Requires root and Debian packages.
 
 Exit codes: 0 passed; 1 failed; 2 cannot run on this machine.
 """

@@ -43,7 +43,6 @@ PAGES = (
     "docs/operations/backup.md",
     "docs/operations/replication.md",
     "docs/operations/monitoring.md",
-    "docs/design/fault-injection.md",
 )
 """Every page with examples that run, in the order in which they are run."""
 

@@ -1,4 +1,4 @@
-"""``python -m tests.kubernetes``: the Kubernetes test (docs/design/fault-injection.md). Requires root.
+"""``python -m tests.kubernetes``: the Kubernetes test (tests/README.md). Requires root.
 
 Exit codes: 0 passed; 1 failed; 2 cannot run on this machine.
 """

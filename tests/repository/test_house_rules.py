@@ -154,7 +154,7 @@ TESTS_WITHOUT_A_PACKAGE = (
 
 
 def directories_of_tests_mirror_the_packages(source: SourceFile) -> Iterator[str]:
-    """The directory of a test module is named after a package or a module (docs/design/testing.md)."""
+    """The directory of a test module is named after a package or a module (tests/README.md)."""
     path = source.name.removeprefix("tests/")
     directory, _, file = path.rpartition("/")
     if not source.is_in("tests") or not file.startswith("test_") or path.startswith(TESTS_WITHOUT_A_PACKAGE):

@@ -1,4 +1,4 @@
-"""Assigns tests to stages (docs/design/testing.md): by their path, and by splitting long parameter lists."""
+"""Assigns tests to stages (tests/README.md): by their path, and by splitting long parameter lists."""
 
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""The seeded fault test of the commands that use a client's own disk (docs/design/fault-injection.md). Needs root.
+"""The seeded fault test of the commands that use a client's own disk (tests/README.md). Needs root.
 
 In each round, users change files, the command runs under one or two faults, and is then repeated until it succeeds.
 Start reading at ``rounds``. ``python -m tests.system.client_faults --scenario NAME --seed N`` repeats one seed.

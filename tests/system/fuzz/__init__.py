@@ -1,1 +1,1 @@
-"""Fuzz tests for every parser of external input. See docs/design/fault-injection.md."""
+"""Fuzz tests for every parser of external input. See tests/README.md."""

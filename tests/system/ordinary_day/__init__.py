@@ -1,1 +1,1 @@
-"""The test of an ordinary day, in which nothing may happen (docs/design/fault-injection.md). Start at ``day.py``."""
+"""The test of an ordinary day, in which nothing may happen (tests/README.md). Start at ``day.py``."""

@@ -1,4 +1,4 @@
-"""S3 is linearizable while its gateways are killed (docs/design/fault-injection.md)."""
+"""S3 is linearizable while its gateways are killed (tests/README.md)."""
 
 import random
 import time
