@@ -244,6 +244,18 @@ class ExampleRunner:
         finally:
             self.run_command("kill $make_run; wait $make_run", "", "make run")
 
+    @contextmanager
+    def local_cluster(self, name: str, options: str) -> Iterator[None]:
+        """Run a new cluster in the directory ``name``, and export the variables that ``raftfs dev up`` prints."""
+        where = f"the cluster {name}"
+        self.run_command(f"raftfs dev up --detach --dir {name} {options} > {name}.log", "", where)
+        try:
+            self.run_command(f"sed -n 's/.*export /export /p' {name}.log > {name}.env && . ./{name}.env", "", where)
+            yield
+        finally:
+            self.run_command(f"unset $(sed 's/export //; s/=.*//' {name}.env)", "", where)
+            self.run_command(f"raftfs dev down --dir {name}", "...", where)
+
     def run_command(self, command: str, expected: str, where: str) -> None:
         output, code = self._shell.run(self._to_real_ports(command))
         printed = self._to_documented_ports(output)

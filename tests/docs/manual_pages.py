@@ -2,8 +2,8 @@
 
 import json
 import shutil
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from pathlib import Path
 
 import boto3
@@ -26,13 +26,10 @@ PAGES = (
     "docs/how-to/cli.md",
     "docs/how-to/sync.md",
     "docs/how-to/python.md",
-    "docs/how-to/hosts.md",
     "docs/how-to/http-api.md",
     "docs/reference/http.md",
-    "docs/how-to/data-protection.md",
     "docs/how-to/history.md",
     "docs/how-to/buckets.md",
-    "docs/how-to/authorship.md",
     "docs/how-to/lifecycle.md",
     "docs/how-to/object-lock.md",
     "docs/how-to/sharing.md",
@@ -45,6 +42,24 @@ PAGES = (
     "docs/operations/monitoring.md",
 )
 """Every page with examples that run, in the order in which they are run."""
+
+ASSUMED_CLUSTERS = {
+    "docs/how-to/mount.md": "--nodes 1 --no-s3",
+    "docs/how-to/s3.md": "--auth",
+    "docs/how-to/webdav.md": "--auth --no-s3",
+    "docs/how-to/cli.md": "--no-s3",
+    "docs/how-to/sync.md": "--no-s3",
+    "docs/how-to/python.md": "--no-s3",
+    "docs/how-to/http-api.md": "--no-s3",
+    "docs/how-to/history.md": "--nodes 1 --no-s3",
+    "docs/how-to/buckets.md": "--nodes 1 --no-s3",
+    "docs/how-to/lifecycle.md": "--nodes 1 --no-s3",
+    "docs/how-to/object-lock.md": "--nodes 1 --no-s3",
+    "docs/how-to/sharing.md": "--nodes 1 --auth --no-s3",
+    "docs/how-to/users.md": "--nodes 1 --auth",
+    "docs/how-to/leases.md": "--no-s3",
+}
+"""The pages that do not start their own cluster → the options of ``raftfs dev up`` for the one that they assume."""
 
 
 @contextmanager
@@ -106,13 +121,18 @@ SERVERS: dict[str, Callable[[ExampleRunner], AbstractContextManager[object]]] = 
 """The servers that must run during the examples of a page."""
 
 
-def run_page(name: str, reader: ExampleRunner, root: Path = ROOT) -> None:
+def run_page(
+    name: str, reader: ExampleRunner, root: Path = ROOT, clusters: Mapping[str, str] = ASSUMED_CLUSTERS
+) -> None:
     for require in REQUIREMENTS.get(name, ()):
         require()
-    try:
-        with SERVERS.get(name, nullcontext)(reader):
-            reader.run((root / name).read_text(encoding="utf-8"), name)
-    except ExampleFailed:
-        unmount_below(reader.folder)
-        reader.stop_clusters()  # free the ports for the next page
-        raise
+    with ExitStack() as servers_of_page:
+        if name in clusters:
+            servers_of_page.enter_context(reader.local_cluster(f"{Path(name).stem}-cluster", clusters[name]))
+        try:
+            with SERVERS.get(name, nullcontext)(reader):
+                reader.run((root / name).read_text(encoding="utf-8"), name)
+        except ExampleFailed:
+            unmount_below(reader.folder)
+            reader.stop_clusters()  # free the ports for the next page
+            raise

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 MAIN_PAGES = (
     "README.md",
-    "docs/reference/http.md",  # before the pages that leave a cluster running on its port
+    "docs/reference/http.md",
     "docs/getting-started/tutorial.md",
     "docs/how-to/python.md",
 )
@@ -32,7 +32,7 @@ TESTED_ELSEWHERE = {
     "docs/how-to/smb-sftp.md": "tests/interfaces/mount/test_smb_and_sftp.py",
     "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",
     "docs/operations/off-site-backup.md": "tests/system/recovery/test_off_site.py",
-    "docs/reference/damage-checks.md": "tests/docs/test_damage_checks_page.py",
+    "CHANGELOG.md": "tests/docs/test_damage_checks_page.py",
     "docs/reference/python.md": "signatures, no examples",
 }
 

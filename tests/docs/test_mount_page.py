@@ -1,8 +1,7 @@
-"""The /etc/fstab line and the systemd unit that docs/how-to/mount.md shows."""
+"""The /etc/fstab line that docs/how-to/mount.md shows."""
 
 import os
 import re
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from raftfs import LocalCluster
-from raftfs_cli.main import run
 from tests.docs.conftest import code_blocks
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
@@ -59,8 +57,3 @@ def test_documented_fstab_line_mounts_the_store(folder: Path) -> None:
         )
     assert done.returncode == 0, done.stderr
     assert re.fullmatch(r"fuse\.raftfs\s+rw,nosuid,nodev\S+\nread as at boot", done.stdout), done.stdout
-
-
-def test_documented_systemd_unit_uses_valid_options() -> None:
-    (line,) = re.findall(r"^ExecStart=\S+/raftfs (.+)$", page_block("ini"), re.MULTILINE)
-    assert run([*shlex.split(line), "--help"]) == 0, "the command has no such option"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.docs.conftest import ExampleRunner
-from tests.docs.manual_pages import PAGES, run_page
+from tests.docs.manual_pages import run_page
 from tests.support.releases import PREVIOUS, extract_files
 
 pytestmark = pytest.mark.deep
@@ -26,7 +26,38 @@ class Change(NamedTuple):
 CHANGES: tuple[Change, ...] = ()
 """Empty this after each release."""
 
-USER_PAGES = [name for name in PAGES if not name.startswith("docs/design/")]
+PAGES = (
+    "README.md",
+    "docs/getting-started/tutorial.md",
+    "docs/getting-started/connect.md",
+    "docs/migrate.md",
+    "docs/how-to/mount.md",
+    "docs/how-to/s3.md",
+    "docs/how-to/webdav.md",
+    "docs/how-to/cli.md",
+    "docs/how-to/sync.md",
+    "docs/how-to/python.md",
+    "docs/how-to/hosts.md",
+    "docs/how-to/http-api.md",
+    "docs/reference/http.md",
+    "docs/how-to/data-protection.md",
+    "docs/how-to/history.md",
+    "docs/how-to/buckets.md",
+    "docs/how-to/authorship.md",
+    "docs/how-to/lifecycle.md",
+    "docs/how-to/object-lock.md",
+    "docs/how-to/sharing.md",
+    "docs/how-to/users.md",
+    "docs/how-to/leases.md",
+    "docs/operations/certificates.md",
+    "docs/operations/security.md",
+    "docs/operations/backup.md",
+    "docs/operations/replication.md",
+    "docs/operations/monitoring.md",
+)
+"""That release's pages for users, in its order. After each release, copy this and the next from manual_pages.py."""
+
+ASSUMED_CLUSTERS: dict[str, str] = {}
 
 
 @pytest.fixture(scope="module")
@@ -48,8 +79,6 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
 
 
 def test_examples_work_in_order(manual: Path, reader: ExampleRunner, subtests: pytest.Subtests) -> None:
-    pages = [name for name in USER_PAGES if (manual / name).exists()]
-    assert pages
-    for name in pages:
+    for name in PAGES:
         with subtests.test(name):
-            run_page(name, reader, manual)
+            run_page(name, reader, manual, ASSUMED_CLUSTERS)

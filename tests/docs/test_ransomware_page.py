@@ -3,7 +3,7 @@
 import asyncio
 import json
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 
 import pytest
@@ -81,11 +81,15 @@ async def attack_as_admin(thief: GatewayClient) -> None:
     await thief._commit(takeover)
 
 
+@pytest.fixture
+def reader(examples: Callable[[], ExampleRunner]) -> Iterator[ExampleRunner]:
+    runner = examples()
+    with runner.local_cluster("drill", "--auth --nodes 1"):
+        yield runner
+
+
 @pytest.mark.deep
-def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
-    examples: Callable[[], ExampleRunner],
-) -> None:
-    reader = examples()
+def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(reader: ExampleRunner) -> None:
     reader.run(between("# Recovering", "## Revoke access"), NAME)
     url, root = ClusterLayout.load(reader.folder / "drill").url, f"@{reader.folder}/drill/token"
 
@@ -106,7 +110,7 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
             return files, tokens, added, (await owner.admin.cluster.settings()).snapshot_locked
 
     def roll_back_and_verify() -> None:
-        reader.run(between("## Find the last", "Stop the example cluster"), NAME)
+        reader.run(between("## Find the last", "## What is not protected"), NAME)
         assert asyncio.run(remains()) == (["/data", "/data/report.txt"], {"app"}, [], 1)
 
     reader.run(between("## Undo the token", "## Find the last"), NAME)

@@ -1,4 +1,4 @@
-"""The same workload runs in each host that docs/how-to/hosts.md lists. None may hang, warn or leave anything behind."""
+"""The same workload runs in each host that docs/how-to/python.md lists. None may hang, warn or leave anything behind."""
 
 import os
 import re
