@@ -1,4 +1,4 @@
-"""The same workload runs in each host that docs/how-to/python.md lists. None may hang, warn or leave anything behind."""
+"""The same workload runs in each host of docs/how-to/python.md. None may hang, warn or leave anything behind."""
 
 import os
 import re
