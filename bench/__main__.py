@@ -17,7 +17,17 @@ from bench.run import Run
 
 _REQUEST_SETS = ("s3", "library", "etcd", "disks")
 _CLIENT_SETS = ("s3_clients", "s3_clients_tls")
-_OTHER_SETS_WITH_ROUNDS = ("programs", "mount", "network", "growth", "recovery", "scale", "keys", "release")
+_OTHER_SETS_WITH_ROUNDS = (
+    "programs",
+    "mount",
+    "network",
+    "growth",
+    "recovery",
+    "scale",
+    "keys",
+    "data_sets",
+    "release",
+)
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
     (
         "--rounds",
@@ -112,7 +122,7 @@ def _parse_arguments() -> argparse.Namespace:
     for flag, kind, default, description, _ in _OPTIONS:
         parser.add_argument(flag, type=kind, default=default, metavar="N", help=f"{description} (default: {default})")
     parser.add_argument(
-        "--only", default="", metavar="REGEX", help="the rows of the sets overload and release to measure"
+        "--only", default="", metavar="REGEX", help="the rows of the sets data_sets, overload and release to measure"
     )
     revision = "a release such as 0.6.0, or a commit"
     parser.add_argument(

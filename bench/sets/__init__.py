@@ -18,6 +18,7 @@ TIME_SHARES: Final = {
     "slow_clients": 20,
     "overload": 100,
     "keys": 10,
+    "data_sets": 30,
     "disks": 40,
     "release": 50,
     "s3_clients": 22,
