@@ -26,6 +26,7 @@ _OTHER_SETS_WITH_ROUNDS = (
     "scale",
     "keys",
     "data_sets",
+    "survey",
     "release",
 )
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
@@ -122,7 +123,10 @@ def _parse_arguments() -> argparse.Namespace:
     for flag, kind, default, description, _ in _OPTIONS:
         parser.add_argument(flag, type=kind, default=default, metavar="N", help=f"{description} (default: {default})")
     parser.add_argument(
-        "--only", default="", metavar="REGEX", help="the rows of the sets data_sets, overload and release to measure"
+        "--only",
+        default="",
+        metavar="REGEX",
+        help="the rows of the sets data_sets, survey, overload and release to measure",
     )
     revision = "a release such as 0.6.0, or a commit"
     parser.add_argument(
@@ -155,9 +159,11 @@ def _command(name: str, options: argparse.Namespace) -> str:
         if name in affected_sets and _value(options, flag) != default:
             words += [flag, str(_value(options, flag)).removesuffix(".0")]
     if name == "release":
-        for flag in ("baseline", "candidate", "only"):
+        for flag in ("baseline", "candidate"):
             if value := getattr(options, flag):
                 words += [f"--{flag}", value]
+    if name in ("data_sets", "survey", "release") and options.only:
+        words += ["--only", options.only]
     arguments = " ".join(word if re.fullmatch(r"[\w.-]+", word) else f'"{word}"' for word in words)
     return f"make bench BENCH={shlex.quote(arguments)}"
 
