@@ -315,7 +315,7 @@ class ConfigurationPage(_Response):
     - ``configuration``: a ``Configuration``, whose last section may continue on the next page.
     - ``withheld``: the number of records in each section that needs ``admin:/`` and is not exported.
     - ``malformed``: the settings of buckets that are left out because their stored values are invalid.
-    - ``expendable_history``: that field of the buckets, by path. Older releases would reject a record that has it.
+    - ``expendable_history``: that field of the buckets, by path. It is not part of their records.
     - ``stamp``: identifies the time of the read. ``unchanged``: nothing has changed since the stamp in the request.
     - ``next``: the ``cursor`` parameter for the next page, if there is one.
     """

@@ -20,9 +20,9 @@ class Quota(_Response):
 
     - ``files``, ``bytes``: the current files.
     - ``kept_files``, ``kept_bytes``: the old versions that history policies keep. Other old versions never count.
-    - ``counts_kept``: the limits apply to the sum of both. False for a quota that was set before data format 6.
+    - ``counts_kept``: the limits apply to the sum of both. If it is false, setting the quota again makes it true.
     - ``unfinished_bytes``: the data of unfinished uploads, which ``bytes_max`` bounds separately. Null without that
-      limit, in the description of a bucket, and from a node before release 0.7.0.
+      limit, and in the description of a bucket.
     """
 
     path: str

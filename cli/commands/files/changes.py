@@ -85,7 +85,7 @@ def quota(
 ) -> None:
     """Show the usage and quota of a directory, or set its quota. Use `none` to remove a limit.
 
-    Versions that a history policy keeps count toward a quota, unless it was last set before data format 6.
+    Versions that a history policy keeps count toward a quota. If one shows them as not counted, set it again.
     """
     if all_:
         if (path, files, size) != ("/", None, None):
