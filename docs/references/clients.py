@@ -1,11 +1,10 @@
 """The methods of the clients: the file methods by task, then the namespaces."""
 
-import inspect
 from operator import attrgetter
 
 import raftfs
-from docs.references.markdown import anchor, join, link, render_docstring, table
-from docs.references.python import render_callable, render_class_intro, render_constructor, render_names
+from docs.references.markdown import anchor, bullets, join, link
+from docs.references.python import render_callable, render_description, render_names, render_signature, render_summary
 from raftfs.client.api.namespace import Namespace, coroutine_methods
 
 TASKS = {
@@ -18,14 +17,37 @@ TASKS = {
     "Disconnect": ("close",),
 }
 
+DESCRIBED_IN_FULL = frozenset(
+    {
+        "admin.cluster.remove",
+        "admin.cluster.replace",
+        "admin.history_policies.set",
+        "admin.retention.enable",
+        "history.delete",
+        "history.revision_at",
+        "history.undo",
+        "snapshots.restore",
+        "sync.both",
+    }
+)
+"""The methods of namespaces that need care, or that others refer to. The others show only a summary."""
+
+
+def render_overview() -> str:
+    return join(
+        f"{link('connect')} returns a client. Its methods work with files:",
+        bullets((task, ", ".join(map(_short_link, names))) for task, names in TASKS.items()),
+        "Everything else is in namespaces, which follow the nouns and verbs of the command: `raftfs snapshot create` "
+        f"is `fs.snapshots.create`. They are {', '.join(map(_short_link, namespaces()))}.",
+    )
+
 
 def render_clients() -> str:
     return join(
-        _render_overview(),
-        render_names("connect"),
-        join("## `Client`", render_constructor(raftfs.Client), render_class_intro(raftfs.Client)),
-        *(join(f"## {task}", *map(_render_file_method, names)) for task, names in TASKS.items()),
+        render_names("connect", level="##"),
+        join("## `Client`", render_signature(raftfs.Client, "Client"), render_description(raftfs.Client)),
         _render_async_client(),
+        *(join(f"## {task}", *map(_render_method, names)) for task, names in TASKS.items()),
         *(_render_namespace(path, namespace) for path, namespace in namespaces().items()),
     )
 
@@ -42,45 +64,31 @@ def _is_namespace(parent: object, name: str) -> bool:
     return not name.startswith("_") and isinstance(getattr(parent, name), Namespace)
 
 
-def _render_overview() -> str:
-    tasks = [(task, ", ".join(_short_link(name) for name in names)) for task, names in TASKS.items()]
-    others = [(_short_link(path), render_docstring(namespace.__doc__)) for path, namespace in namespaces().items()]
-    return join(
-        f"{link('connect')} returns a client. Its methods work with files:",
-        table(("task", "methods"), tasks),
-        "Everything else is in namespaces, which follow the nouns and verbs of the command: `raftfs snapshot create` "
-        "is `fs.snapshots.create`.",
-        table(("namespace", "subject"), others),
-    )
-
-
 def _short_link(name: str) -> str:
     return f"[`{name}`](#{anchor(f'Client.{name}')})"
 
 
-def _render_file_method(name: str) -> str:
-    return join(f"### `Client.{name}`", render_callable(getattr(raftfs.Client, name), name))
+def _render_method(path: str) -> str:
+    return join(f"### `Client.{path}`", render_callable(attrgetter(path)(raftfs.Client), path.rpartition(".")[2]))
 
 
 def _render_async_client() -> str:
-    """Return the methods in which ``AsyncClient`` differs from ``Client``."""
-    sections = []
-    for name in (name for names in TASKS.values() for name in names):
-        blocking = render_callable(getattr(raftfs.Client, name), name)
-        words = render_callable(getattr(raftfs.AsyncClient, name), name)
-        if words.replace("async def", "def").replace("AsyncIterator", "Iterator") != blocking:
-            sections.append(join(f"### `AsyncClient.{name}`", words))
     return join(
         "## `AsyncClient`",
         "It has the same arguments, methods and namespaces as [`Client`](#client). Use `await` for methods that return "
-        "a value, and `async for` for methods that return an iterator. Only these methods differ in more than that:",
-        *sections,
+        "a value, `async for` for iterators, and `async with` for blocks. `open`, `lease` and `watch` return the "
+        "[objects](#objects-returned-by-clients) whose names begin with `Async`, and `open` has fewer arguments:",
+        render_signature(raftfs.AsyncClient.open, "open"),
     )
 
 
 def _render_namespace(path: str, namespace: type) -> str:
-    methods = (
-        join(f"### `Client.{path}.{name}`", render_callable(attrgetter(f"{path}.{name}")(raftfs.Client), name))
-        for name in coroutine_methods(namespace)
+    names = [*coroutine_methods(namespace)]
+    in_full = [name for name in names if f"{path}.{name}" in DESCRIBED_IN_FULL]
+    blocking = attrgetter(path)(raftfs.Client)
+    return join(
+        f"## `Client.{path}`",
+        render_description(namespace),
+        bullets(render_summary(getattr(blocking, name), name) for name in names if name not in in_full),
+        *(_render_method(f"{path}.{name}") for name in in_full),
     )
-    return join(f"## `Client.{path}`", render_docstring(inspect.cleandoc(namespace.__doc__)), *methods)

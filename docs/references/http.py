@@ -1,10 +1,12 @@
 """The routes, headers, errors and JSON objects of the HTTP API, from the declarations behind ``/openapi.json``."""
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 
-from docs.references.markdown import escape, join, link, render_docstring, table
+from docs.references.markdown import bullets, code_list, escape, join, link, render_docstring
 from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
 from raftfs.server.api.protocol import parameters
@@ -14,7 +16,38 @@ from raftfs.server.api.protocol.operations import ApiOperation, BodyFormat, Para
 
 CLIENT_ONLY_CODES = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
 OBJECTS_PAGE = "http-objects.md"
-_READABLE_PATTERN_CHARACTERS_MAX = 48
+_REPEATS_FIELD = re.compile(r"The `\w+` field of the ")
+
+OBJECTS = {
+    "Files and errors": ("Entry", "EntryList", "Author", "ObjectLock", "Problem"),
+    "Changing files": (
+        "MetadataPatch",
+        "CopyRequest",
+        "MoveRequest",
+        "ComposeRequest",
+        "FilePart",
+        "UndeleteRequest",
+        "ObjectLockRequest",
+    ),
+    "Transactions": (
+        "TransactionRequest",
+        "Precondition",
+        "WriteOperation",
+        "AppendOperation",
+        "ComposeOperation",
+        "MkdirOperation",
+        "RemoveOperation",
+        "RenameOperation",
+        "CopyOperation",
+        "MetadataOperation",
+        "TransactionResult",
+        "OperationResult",
+    ),
+    "Events": ("WatchEvent", "Change"),
+    "Leases, tokens and settings": ("LeaseRequest", "LeaseEntry", "TokenRequest", "Grant", "Settings"),
+}
+"""The JSON objects that people write or read by hand. The others are only in the OpenAPI document."""
+DESCRIBED_OBJECTS = frozenset(name for names in OBJECTS.values() for name in names)
 
 ROUTES_WITH_EXAMPLES = ("files", "dirs", "rename", "copy", "compose", "transactions", "history", "undelete", "watch")
 """Each of their operations is a generated part of its own, which the page follows with an example."""
@@ -55,24 +88,24 @@ ADMIN_SECTIONS = {
     "Replication and backup status": ("follow", "backups"),
     "Health and metadata": ("livez", "readyz", "metrics", "openapi", "page"),
 }
-INTERNAL_SECTIONS = {
-    "Backups and replicators": (
-        "export",
-        "configuration",
-        "counters",
-        "backups/secrets",
-        "follow/lag",
-        "follow/changes",
-        "follow/withhold",
-    ),
-    "Gateways": ("token/s3", "local-reads"),
-    "Mounts": ("delegations",),
-    "Dashboard": ("markdown",),
-}
-_SECTION_BY_ROUTE = dict.fromkeys(ROUTES_WITH_EXAMPLES, "") | {
-    route: title
-    for title, routes in (APPLICATION_SECTIONS | ADMIN_SECTIONS | INTERNAL_SECTIONS).items()
-    for route in routes
+INTERNAL_ROUTES = (
+    "backups/secrets",
+    "configuration",
+    "counters",
+    "delegations",
+    "export",
+    "follow/changes",
+    "follow/lag",
+    "follow/withhold",
+    "forget/trash",
+    "local-reads",
+    "markdown",
+    "token/s3",
+)
+"""Only the programs of raftfs use them, so they are only in the OpenAPI document."""
+
+_SECTION_BY_ROUTE = dict.fromkeys((*ROUTES_WITH_EXAMPLES, *INTERNAL_ROUTES), "") | {
+    route: title for title, routes in (APPLICATION_SECTIONS | ADMIN_SECTIONS).items() for route in routes
 }
 
 _COMMON_QUERY = (
@@ -114,22 +147,22 @@ def render_sections(titles: Iterable[str]) -> str:
 
 
 def render_common_parameters() -> str:
-    return _parameter_table(_COMMON_QUERY, _COMMON_HEADERS)
+    return _parameter_list(_COMMON_QUERY, _COMMON_HEADERS)
 
 
 def render_headers() -> str:
     responses = [response for one in all_operations() for response in one.responses.values()]
     found = {header.name: header.text for response in responses for header in response.headers}
-    return table(("header", "description"), [(f"`{name}`", escape(words)) for name, words in sorted(found.items())])
+    fields = sorted(name for name, words in found.items() if _REPEATS_FIELD.match(words))
+    others = [(f"`{name}`", escape(words)) for name, words in sorted(found.items()) if name not in fields]
+    repeated = f"These repeat fields of the {object_link('Entry')} and its {object_link('ObjectLock')}"
+    return join(bullets(others), f"{repeated}, and some are absent for a default value: {code_list(fields)}.")
 
 
 def render_errors() -> str:
-    known = sorted(
-        (error.status, code, describe_error(error)) for code, error in BY_CODE.items() if code not in CLIENT_ONLY_CODES
-    )
-    return table(
-        ("status", "code", "description"), [(str(status), f"`{code}`", words) for status, code, words in known]
-    )
+    errors = [error for code, error in BY_CODE.items() if code not in CLIENT_ONLY_CODES]
+    errors.sort(key=lambda error: (error.status, error.code))
+    return bullets((f"{error.status} `{error.code}`", describe_error(error)) for error in errors)
 
 
 def describe_error(error: type[RaftfsError]) -> str:
@@ -137,10 +170,13 @@ def describe_error(error: type[RaftfsError]) -> str:
     return escape(f"{error.title}. {vars(error).get('__doc__') or ''}".strip())
 
 
-def render_models() -> str:
-    """Return a section for each JSON object."""
+def render_objects() -> str:
     schemas = document()["components"]["schemas"]
-    return join(*(join(f"### `{name}`", _render_model(schema)) for name, schema in sorted(schemas.items())))
+    blocks = []
+    for title, names in OBJECTS.items():
+        blocks.append(f"## {title}")
+        blocks += [join(f"### `{name}`", _render_object(schemas[name])) for name in names]
+    return join(*blocks)
 
 
 def _documented_operations() -> list[ApiOperation]:
@@ -158,81 +194,107 @@ def _section_of(route: str) -> str:
 
 
 def _render_operation(one: ApiOperation) -> str:
-    own_query = [each for each in one.query if each not in _COMMON_QUERY]
-    own_headers = [each for each in one.headers if each not in _COMMON_HEADERS]
-    common = [each.name for each in (*one.query, *one.headers) if each not in (*own_query, *own_headers)]
+    common = [each for each in (*one.query, *one.headers) if each in (*_COMMON_QUERY, *_COMMON_HEADERS)]
+    as_for_get = [each for each in _parameters_of_get(one) if each in (*one.query, *one.headers) and each not in common]
+    own_query = [each for each in one.query if each not in (*common, *as_for_get)]
+    own_headers = [each for each in one.headers if each not in (*common, *as_for_get)]
+    parameter_list = _parameter_list(own_query, own_headers)
     facts = []
-    if common:
-        facts.append(f"- Common parameters: {_code_list(common)}")
+    if parameter_list and _section_of(one.route) in ADMIN_SECTIONS:
+        facts.append(f"Parameters: {code_list(each.name for each in (*own_query, *own_headers))}.")
+        parameter_list = ""
+    if as_for_get:
+        facts.append(f"As for `GET`: {code_list(each.name for each in as_for_get)}.")
+    if common and one.route in ROUTES_WITH_EXAMPLES:
+        facts.append(f"Common parameters: {code_list(each.name for each in common)}.")
     if one.body:
-        facts.append(f"- Body: {' or '.join(map(_body_text, one.body))}")
-    for status, response in sorted(one.responses.items()):
-        body = "" if response.content is None else f" ({_body_text(response.content)})"
-        facts.append(f"- {status}{body}: {escape(response.text)}")
-    if one.raises:
-        facts.append(f"- Errors: {_code_list(sorted({error.code for error in one.raises}))}")
+        facts.append(f"Body: {' or '.join(map(_body_text, one.body))}.")
+    if set(one.responses) != {HTTPStatus.NO_CONTENT}:
+        facts.append(f"Response: {_responses_text(one)}.")
     return join(
         f"### `{one.method} {one.path}`",
         render_docstring(f"{one.summary} {one.text}".strip()),
-        _parameter_table(own_query, own_headers),
-        "\n".join(facts),
+        parameter_list,
+        " ".join(facts),
     )
 
 
-def _code_list(names: Iterable[str]) -> str:
-    return ", ".join(f"`{name}`" for name in names)
+def _parameters_of_get(one: ApiOperation) -> list[Parameter]:
+    """For a HEAD, return the parameters of the GET of its path."""
+    gets = [get for get in all_operations() if (one.method, get.method, get.path) == ("HEAD", "GET", one.path)]
+    return [each for get in gets for each in (*get.query, *get.headers)]
+
+
+def _responses_text(one: ApiOperation) -> str:
+    """Return the statuses with their bodies: ``200 or 201 with `Entry`; 204``."""
+    statuses_by_body: dict[str, list[str]] = {}
+    for status, response in sorted(one.responses.items()):
+        body = "" if response.content is None else f" with {_body_text(response.content)}"
+        statuses_by_body.setdefault(body, []).append(str(status))
+    return "; ".join(" or ".join(statuses) + body for body, statuses in statuses_by_body.items())
 
 
 def _body_text(body: BodyFormat) -> str:
     if not isinstance(body, str):
-        return link(body.__name__, OBJECTS_PAGE)
+        return object_link(body.__name__)
     return "bytes" if body == "*/*" else f"`{body}`"
 
 
-def _parameter_table(query: Iterable[Parameter], headers: Iterable[Parameter]) -> str:
-    rows = [(f"`{one.name}`", escape(one.text), _parameter_type(one)) for one in query]
-    rows += [(f"`{one.name}` header", escape(one.text), _parameter_type(one)) for one in headers]
-    return table(("parameter", "description", "type"), rows)
+def object_link(name: str, page: str = OBJECTS_PAGE) -> str:
+    """Return the name of a JSON object, as a link if the manual describes it."""
+    return link(name, page) if name in DESCRIBED_OBJECTS else f"`{name}`"
 
 
-def _parameter_type(parameter: Parameter) -> str:
-    text = schema_text(parameter.schema)
+def _parameter_list(query: Iterable[Parameter], headers: Iterable[Parameter]) -> str:
+    items = [(f"`{one.name}`{_parameter_notes(one)}", escape(one.text)) for one in query]
+    items += [(f"`{one.name}` header{_parameter_notes(one)}", escape(one.text)) for one in headers]
+    return bullets(items)
+
+
+def _parameter_notes(parameter: Parameter) -> str:
+    """Return what the description of a parameter does not say, in parentheses."""
+    notes = []
+    if schema_text(parameter.schema) == "boolean":
+        notes.append("boolean")
+    if any(f"`{value}`" not in parameter.text for value in parameter.schema.get("enum", ())):
+        notes.append(schema_text(parameter.schema))
     if parameter.required:
-        return f"{text}; required"
+        notes.append("required")
     if default := parameter.schema.get("default"):
-        return f"{text}; default `{default}`"
-    return text
+        notes.append(f"default `{str(default).lower()}`")
+    return f" ({'; '.join(notes)})" if notes else ""
 
 
-def _render_model(schema: dict[str, Any]) -> str:
-    required = schema.get("required", ())
-    rows = [
-        (f"`{name}`", schema_text(field), "Required." if name in required else field.get("description", ""))
-        for name, field in schema.get("properties", {}).items()
-    ]
-    return join(render_docstring(schema.get("description", "")), table(("field", "type", "notes"), rows))
+def _render_object(schema: dict[str, Any]) -> str:
+    required = []
+    optional = []
+    for name, field in schema["properties"].items():
+        notes = schema_text(field)
+        default = re.fullmatch(r"Default: (`.+`)\.", field.get("description", ""))
+        if default and default[1] not in ("`false`", "`0`"):
+            notes += f"; default {default[1]}"
+        text = f"`{name}`" if notes == "string" else f"`{name}` ({notes})"
+        if name in schema.get("required", ()):
+            required.append(text)
+        else:
+            optional.append(text)
+    return join(
+        render_docstring(schema["description"]),
+        f"Required: {', '.join(required)}." if required else "",
+        f"Optional: {', '.join(optional)}." if optional else "",
+    )
 
 
 def schema_text(schema: Mapping[str, Any]) -> str:
-    """Return a JSON schema in words: ``integer from 1``, ``list of `Entry` or null``."""
+    """Return the type of a JSON schema in words, without its constraints and null: ``list of `Entry```."""
     if "$ref" in schema:
-        return link(schema["$ref"].rpartition("/")[2])
+        return object_link(schema["$ref"].rpartition("/")[2], page="")
     if alternatives := schema.get("anyOf") or schema.get("oneOf"):
-        return " or ".join(schema_text(each) for each in alternatives if each != {"const": ""})
+        return " or ".join(schema_text(each) for each in alternatives if each not in ({"const": ""}, {"type": "null"}))
     if "const" in schema:
         return f"`{schema['const']}`"
     if "enum" in schema:
-        return ", ".join(f"`{value}`" for value in schema["enum"])
-    kind = schema.get("type", "any")
-    if kind == "array":
+        return code_list(schema["enum"])
+    if schema.get("type") == "array":
         return f"list of {schema_text(schema.get('items', {}))}"
-    if schema.get("pattern") == parameters.PATH_SCHEMA["pattern"]:
-        return "path"
-    if 0 < len(schema.get("pattern", "")) <= _READABLE_PATTERN_CHARACTERS_MAX:
-        return f"string matching `{schema['pattern']}`"
-    low, above, high = (schema.get(name) for name in ("minimum", "exclusiveMinimum", "maximum"))
-    is_whole = low is not None and low == int(low)  # older releases of pydantic write 0.0
-    limits = [f"from {int(low):,}"] if is_whole else [f"greater than {above:g}"] if above is not None else []
-    upto = "to" if is_whole else "and at most" if limits else "up to"
-    limits += [f"{upto} {int(high) if high == int(high) else high:,}"] if high is not None and high < 2**63 - 1 else []
-    return " ".join([kind, *limits])
+    return str(schema.get("type", "any"))

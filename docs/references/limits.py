@@ -51,7 +51,7 @@ SECTIONS = {
     },
     "Per node, frontend or gateway": {
         "HTTP_CONNECTIONS_MAX": "HTTP connections, but at most half of the process's open file limit",
-        "TOKEN_CONNECTIONS_MAX": "Transfers of one token, S3 key or share link, but at most an eighth of that limit",
+        "TOKEN_CONNECTIONS_MAX": "Transfers of one token, S3 key or share link, up to 1/8 of the open file limit",
         "QUEUED_REQUESTS_MAX": "Requests that wait for their turn, but at most four fifths of the connections",
         "QUEUED_BYTES_MAX": "Memory for those requests",
         "BUFFERED_BODIES_BYTES_MAX": "Memory for short request bodies",

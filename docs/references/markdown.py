@@ -44,3 +44,16 @@ def anchor(heading: str) -> str:
 
 def link(heading: str, page: str = "") -> str:
     return f"[`{heading}`]({page}#{anchor(heading)})"
+
+
+def bullets(items: Iterable[tuple[str, str]]) -> str:
+    """Return a list of terms, each with its description if it has one. Both are Markdown."""
+    return "\n".join(f"- {term}: {' '.join(words.split())}" if words else f"- {term}" for term, words in items)
+
+
+def code_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def first_paragraph(words: str) -> str:
+    return words.partition("\n\n")[0]

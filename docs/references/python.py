@@ -4,123 +4,119 @@ import ast
 import inspect
 import re
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from enum import Enum
-from functools import cache
 from itertools import pairwise
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin
 
 import raftfs
 import raftfs.client
-from docs.references.http import OBJECTS_PAGE, describe_error
-from docs.references.markdown import escape, join, link, render_docstring, table
+from docs.references.http import CLIENT_ONLY_CODES, describe_error, object_link
+from docs.references.markdown import bullets, code_list, escape, first_paragraph, join, render_docstring
 from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
 
-CONSTRUCTORS = {"Node": "Node(config: NodeConfig)", "NodeConfig": "NodeConfig(**keys)"}
-"""Shown instead of constructor signatures that only the type checker understands."""
 SIGNATURE_COLUMNS_MAX = 100
-_LAZY_PACKAGE_PATH = re.compile(r"\b(api|models|synchronization)\.([a-z_]+\.)*")  # as in ``models.LeaseEntry``
+
+_CONSTRUCTED = (raftfs.Held, raftfs.LocalCluster, raftfs.Node, raftfs.Slice)  # programs only receive the others
+_SAME_MEMBERS: dict[type, type] = {
+    raftfs.AsyncLease: raftfs.HeldLease,
+    raftfs.AsyncReadingTransaction: raftfs.ReadingTransaction,
+    raftfs.AsyncTextReader: raftfs.AsyncReader,
+    raftfs.AsyncTextWriter: raftfs.AsyncWriter,
+    raftfs.AsyncWatch: raftfs.Watch,
+    raftfs.ReadingTransaction: raftfs.Transaction,
+    raftfs.ReadWriteFile: raftfs.WritableFile,
+    raftfs.WritableTextFile: raftfs.WritableFile,
+}
+"""The members that a class has in common with another are described only there."""
+
+_PLAIN_ERROR_LIST = re.compile(r"\s*Raises\s+[A-Z]\w+(,\s+[A-Z]\w+)*\.")  # "Raises NotFound, Forbidden."
+_ERROR_SENTENCE = re.compile(r"\s*(Also\s+raises|Raises)\s[^.`]*\.")  # unless it explains an argument
 
 
 def render_errors() -> str:
-    """Return a table of the errors, with their base classes and descriptions."""
-    rows = [
-        (
-            f"`{error.__name__}`",
-            _render_base_classes(error),
-            f"`{error.code}`",
-            str(error.status),
-            describe_error(error),
-        )
-        for error in sorted(BY_CODE.values(), key=lambda error: error.__name__)
-    ]
-    return table(("error", "base classes", "code", "status", "description"), rows)
-
-
-def _render_base_classes(error: type[RaftfsError]) -> str:
-    """Return the base classes of an error, nearest first, without ``Exception`` and ``BaseException``."""
-    known = [base for base in error.__mro__[1:] if issubclass(base, Exception) and base is not Exception]
-    return ", ".join(f"`{base.__name__}`" for base in known)
+    """Return a list of the errors with their base classes. The HTTP reference describes those of servers."""
+    items = []
+    for error in sorted(BY_CODE.values(), key=lambda error: error.__name__):
+        bases = [base.__name__ for base in error.__bases__ if base is not RaftfsError]
+        term = f"`{error.__name__}` ({code_list(bases)})" if bases else f"`{error.__name__}`"
+        items.append((term, describe_error(error) if error.code in CLIENT_ONLY_CODES else f"`{error.code}`"))
+    return bullets(items)
 
 
 def render_module(shown: Any) -> str:
-    """Return a section for each public name of a module."""
-    return join(*(_render_name(getattr(shown, name), name, "###") for name in shown.__all__))
+    """Return the public functions and classes of a module, with the first paragraph of their docstrings."""
+    members = {name: getattr(shown, name) for name in shown.__all__}
+    functions = [render_summary(member, name) for name, member in members.items() if inspect.isfunction(member)]
+    classes = [_class_summary(member, name) for name, member in members.items() if not inspect.isfunction(member)]
+    return join("### Functions", bullets(functions), "### Types", bullets(classes))
 
 
-def render_names(*names: str, level: str = "##") -> str:
+def _class_summary(shown: Any, name: str) -> tuple[str, str]:
+    if get_origin(shown) is Literal:
+        return f"`{name}`", f"`{_format_type(shown)}`"
+    members = code_list(member for member, _, _ in _members(shown))
+    return f"`{name}`", f"{escape(_summary(shown))} It has {members}."
+
+
+def render_names(*names: str, level: str = "###") -> str:
     """Return a section for each of these names of ``raftfs``."""
     return join(*(_render_name(getattr(raftfs, name), name, level) for name in names))
 
 
 def render_api_objects() -> str:
-    """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
-    known = _api_objects()
-    rows = [
-        (link(name, OBJECTS_PAGE), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
-        for name in sorted(raftfs.__all__)
-        if name in known
-    ]
-    return table(("type", "description"), rows)
-
-
-@cache
-def _api_objects() -> dict[str, Any]:
-    """Return the schemas of the HTTP API, except those that only share their name with a class of the client."""
+    """Return the names of the types of ``raftfs`` that are objects of the HTTP API."""
     schemas = document()["components"]["schemas"]
-    return {name: schema for name, schema in schemas.items() if name not in raftfs.client.__all__}
+    names = [name for name in sorted(raftfs.__all__) if name in schemas and name not in raftfs.client.__all__]
+    return ", ".join(map(object_link, names))
 
 
 def render_type_aliases() -> str:
     found = [(name, getattr(raftfs, name)) for name in sorted(raftfs.__all__)]
-    return table(
-        ("type", "alias of"), [(f"`{name}`", f"`{_format_type(kind)}`") for name, kind in found if get_args(kind)]
-    )
+    return bullets((f"`{name}`", f"`{_format_type(kind)}`") for name, kind in found if get_args(kind))
 
 
 def _render_name(shown: Any, name: str, level: str) -> str:
     heading = f"{level} `{name}`"
-    if get_origin(shown) is Literal:
-        return join(heading, f"`{_format_type(shown)}`")
     if not isinstance(shown, type):
         return join(heading, render_callable(shown, name))
     if shown is raftfs.NodeConfig:
         return join(
-            heading,
-            render_constructor(shown),
-            "The keyword arguments are the settings of [the node configuration](configuration.md#node).",
+            heading, "Its keyword arguments are the settings of [the node configuration](configuration.md#node)."
         )
-    calls = (
-        join(f"{level}# `{name}.{method}`", render_callable(call, method))
-        for method, call in _documented_methods(shown)
+    signature = render_signature(shown, name) if shown in _CONSTRUCTED else ""
+    return join(heading, signature, render_description(shown), _render_members(shown))
+
+
+def _render_members(shown: type) -> str:
+    """Return a class's attributes, and its methods with the first paragraph of their docstrings."""
+    other = _SAME_MEMBERS.get(shown)
+    described_there = {name for name, _, _ in _members(other)} if other else set()
+    members = [*_members(shown)]
+    own = [(label, words) for name, label, words in members if name not in described_there]
+    same = [name for name, _, _ in members if name in described_there]
+    plain = [label for label, words in own if not words]
+    return join(
+        bullets((f"`{label}`", escape(words)) for label, words in own if words),
+        f"{'Other attributes' if len(plain) < len(own) else 'Attributes'}: {code_list(plain)}." if plain else "",
+        f"As in `{other.__name__}`: {code_list(same)}." if other else "",
     )
-    return join(heading, render_constructor(shown) if level == "##" else "", render_class_intro(shown), *calls)
 
 
-def render_class_intro(shown: type) -> str:
-    """Return a class's docstring and its table of attributes."""
-    rows = [(f"`{name}`", f"`{kind}`" if kind else "", escape(words)) for name, kind, words in attributes(shown)]
-    return join(render_docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
-
-
-def render_constructor(shown: type) -> str:
-    signature = CONSTRUCTORS.get(shown.__name__) or _format_signature(shown, shown.__name__).partition(" -> ")[0]
-    return f"```text\n{signature}\n```"
-
-
-def _documented_methods(shown: type) -> Iterator[tuple[str, Callable[..., Any]]]:
-    """Yield the public methods that have a docstring and are defined in raftfs."""
+def _members(shown: type) -> Iterator[tuple[str, str, str]]:
+    """Yield (name, name or signature, description) for the attributes and the documented methods of a class."""
+    for name, words in attributes(shown):
+        if not (issubclass(shown, RaftfsError) and hasattr(RaftfsError, name)):
+            yield name, name, words
     for name, call in inspect.getmembers(shown, callable):
-        if shown is not raftfs.Transaction and call is getattr(raftfs.Transaction, name, None):
-            continue  # its subclasses show only their reads
         if not name.startswith("_") and call.__doc__ and (getattr(call, "__module__", None) or "").startswith("raftfs"):
-            yield name, call
+            yield name, _format_signature(call, name), _summary(call)
 
 
-def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
-    """Yield (name, type, description) for a class's fields, properties and documented instance attributes."""
+def attributes(shown: type) -> Iterator[tuple[str, str]]:
+    """Yield (name, description) for a class's fields, properties and documented instance attributes."""
     for base in shown.__mro__:
         if not base.__module__.startswith("raftfs"):
             continue
@@ -133,11 +129,10 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
                 words = _docstring_text(following)
                 if isinstance(node, ast.AnnAssign | ast.Assign) and (words or (block is body and _is_field(node))):
                     target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
-                    kind = _format_type(ast.unparse(node.annotation)) if isinstance(node, ast.AnnAssign) else ""
-                    yield ast.unparse(target).removeprefix("self."), kind, words
+                    yield ast.unparse(target).removeprefix("self."), words
         for name, value in vars(base).items():
             if isinstance(value, property) and not name.startswith("_") and value.__doc__:
-                yield name, _format_type(value.fget.__annotations__["return"]), inspect.cleandoc(value.__doc__)
+                yield name, inspect.cleandoc(value.__doc__)
 
 
 def _docstring_text(node: ast.stmt | None) -> str:
@@ -151,63 +146,65 @@ def _is_field(node: ast.AnnAssign | ast.Assign) -> bool:
 
 
 def render_callable(call: Callable[..., Any], name: str) -> str:
-    """Return a callable's signature and docstring, with links to the models that the signature mentions."""
+    return join(render_signature(call, name), render_description(call))
+
+
+def render_summary(call: Callable[..., Any], name: str) -> tuple[str, str]:
+    """Return the signature of a function and the first paragraph of its docstring, as an item for ``bullets``."""
+    return f"`{_format_signature(call, name)}`", escape(_summary(call))
+
+
+def render_description(shown: Any) -> str:
+    """Return a docstring, without the sentences that only name errors."""
+    return render_docstring(_PLAIN_ERROR_LIST.sub("", inspect.getdoc(shown) or ""))
+
+
+def _summary(shown: Any) -> str:
+    """Return the first paragraph of a docstring, without its errors."""
+    return _ERROR_SENTENCE.sub("", first_paragraph(inspect.getdoc(shown) or ""))
+
+
+def render_signature(call: Callable[..., Any], name: str) -> str:
     signature = _format_signature(call, name)
-    start = "async def" if inspect.iscoroutinefunction(call) else "def"
-    if start == "async def":  # a plain function that is marked as a coroutine function returns the coroutine
-        signature = re.sub(r"-> Coroutine\[Any, Any, (.+)\]$", r"-> \1", signature)
-    mentioned = set(re.findall(r"\w+", signature))
-    models = [link(each, OBJECTS_PAGE) for each in _api_objects() if each in mentioned]
-    if "Progress" in mentioned:
-        models.append(link("Progress"))
-    return join(
-        f"```python\n{start} {signature}: ...\n```",
-        render_docstring(inspect.getdoc(call) or ""),
-        f"For the fields, see {', '.join(models)}." if models else "",
-    )
+    language = "text"
+    if not isinstance(call, type):
+        signature = f"def {signature}: ..."
+        language = "python"
+    start, _, end = signature.rpartition(")")  # a line can break only between the parentheses
+    lines = textwrap.wrap(start, SIGNATURE_COLUMNS_MAX, subsequent_indent="    ")
+    lines[-1] += f"){end}"
+    return "\n".join([f"```{language}", *lines, "```"])
 
 
 def _format_signature(call: Callable[..., Any], name: str) -> str:
-    """Format a signature as in source code, with one parameter per line if it is long."""
-    signature = inspect.signature(call, eval_str=True)
-    arguments, star = [], False
-    for each in signature.parameters.values():
-        if each.name == "self":
-            continue
-        if each.kind is each.KEYWORD_ONLY and not star:
-            arguments.append("*")
-        star = star or each.kind in (each.KEYWORD_ONLY, each.VAR_POSITIONAL)
-        arguments.append(_format_parameter(each))
-    result = (
-        "" if signature.return_annotation is signature.empty else f" -> {_format_type(signature.return_annotation)}"
-    )
-    line = f"{name}({', '.join(arguments)}){result}"
-    return (
-        line
-        if len(line) <= SIGNATURE_COLUMNS_MAX
-        else "\n".join([f"{name}(", *(f"    {each}," for each in arguments), f"){result}"])
-    )
+    """Format a signature like Python's manual, without the types of the arguments: ``stat(path, *, at=None)``."""
+    signature = inspect.signature(call, eval_str=not isinstance(call, type))
+    parameters = [each for each in signature.parameters.values() if each.name != "self"]
+    plain = inspect.Signature([each.replace(annotation=each.empty, default=_default(each)) for each in parameters])
+    start = "async " if inspect.iscoroutinefunction(call) else ""
+    result = signature.return_annotation
+    if get_origin(result) is Coroutine:  # a plain function that is marked as a coroutine function
+        result = get_args(result)[-1]
+    if isinstance(call, type) or result in (signature.empty, None, NoneType, Any):
+        return f"{start}{name}{plain}"
+    return f"{start}{name}{plain} -> {_format_type(result)}"
 
 
-def _format_parameter(parameter: inspect.Parameter) -> str:
-    stars = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, "")
-    kind = "" if parameter.annotation is parameter.empty else f": {_format_type(parameter.annotation)}"
-    if parameter.default is parameter.empty:
-        return f"{stars}{parameter.name}{kind}"
-    default = (
-        parameter.default.name
-        if isinstance(parameter.default, Enum)
-        else "..."
-        if callable(parameter.default)
-        else repr(parameter.default)
-    )
-    return f"{parameter.name}{kind} = {default}"
+class _Verbatim(str):
+    """A default value that a signature shows without quotes."""
+
+    __slots__ = ()
+    __repr__ = str.__str__
+
+
+def _default(parameter: inspect.Parameter) -> Any:
+    if isinstance(parameter.default, Enum):
+        return _Verbatim(parameter.default.name)
+    return parameter.default
 
 
 def _format_type(kind: Any) -> str:
     """Format a type as in source code."""
-    if isinstance(kind, str):
-        return _LAZY_PACKAGE_PATH.sub("", kind)
     if isinstance(kind, list):
         return f"[{', '.join(map(_format_type, kind))}]"
     if kind in (None, NoneType, ...):

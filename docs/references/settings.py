@@ -2,19 +2,18 @@
 
 import inspect
 import json
-import re
 from collections.abc import Iterator
 from typing import Any
 
 import raftfs.config
 from docs.references.http import schema_text
-from docs.references.markdown import escape, join, table
+from docs.references.markdown import bullets, escape, join
 from docs.references.python import attributes
 from raftfs.config import ConfigModel
 
 
 def render_settings(kind: type[ConfigModel]) -> str:
-    """Return a table of the keys, followed by a section for each nested TOML table."""
+    """Return a list of the keys, followed by a section for each nested TOML table."""
     schema = kind.model_json_schema()
     sections = (
         join(f"### `{head}`", escape(inspect.getdoc(inner) or ""), _render_keys(schema["$defs"][inner.__name__], inner))
@@ -24,14 +23,10 @@ def render_settings(kind: type[ConfigModel]) -> str:
 
 
 def _render_keys(schema: dict[str, Any], kind: type[ConfigModel]) -> str:
-    """Return the table of the keys, the required ones first."""
-    meanings = {name: words for name, _, words in reversed([*attributes(kind)])}
-    rows = [
-        (f"`{name}`", escape(meanings[name]), _render_type(field), _render_default(field))
-        for name, field in schema["properties"].items()
-    ]
-    rows.sort(key=lambda row: row[-1] != "required")
-    return table(("key", "description", "type", "default"), rows)
+    """Return the list of the keys, the required ones first."""
+    meanings = dict(reversed([*attributes(kind)]))
+    fields = sorted(schema["properties"].items(), key=lambda item: "default" in item[1])
+    return bullets((f"`{name}` ({_render_notes(field)})", escape(meanings[name])) for name, field in fields)
 
 
 def _nested_tables(
@@ -52,18 +47,22 @@ def _model_name(field: dict[str, Any]) -> str | None:
     return None
 
 
+def _render_notes(field: dict[str, Any]) -> str:
+    """Return the type of a key, and its default or that it is required."""
+    kind = _render_type(field)
+    if "default" not in field:
+        return f"{kind}; required"
+    value = field["default"]
+    if value in (None, []) or isinstance(value, dict):
+        return kind
+    return f"{kind}; default `{value:g}`" if isinstance(value, float) else f"{kind}; default `{json.dumps(value)}`"
+
+
 def _render_type(field: dict[str, Any]) -> str:
     if _model_name(field):
         return "array of tables" if field.get("type") == "array" else "table"
-    if re.fullmatch(r"\^\([\w|]+\)\$", field.get("pattern", "")):  # a choice of words, which the description lists
-        return "string"
-    return schema_text(field).removesuffix(" or null")
-
-
-def _render_default(field: dict[str, Any]) -> str:
-    if "default" not in field:
-        return "required"
-    value = field["default"]
-    if value is None or isinstance(value, dict):
-        return ""
-    return f"`{value:g}`" if isinstance(value, float) else f"`{json.dumps(value)}`"
+    if "maximum" not in field:
+        return schema_text(field)
+    if "minimum" in field:
+        return f"{field['type']} from {field['minimum']:,.0f} to {field['maximum']:,.0f}"
+    return f"{field['type']} up to {field['maximum']:,.0f}"

@@ -9,6 +9,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import raftfs
 from docs import references
+from docs.references import clients, commands, http
 from docs.references.clients import namespaces
 from docs.references.limits import format_limit
 from docs.references.python import attributes
@@ -16,18 +17,24 @@ from raftfs import config, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.file_objects.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions
+from raftfs.client.api.namespace import coroutine_methods
 from raftfs.client.argument_types import AsyncBinaryReader, AsyncSender, BinaryReader, BinaryWriter, HttpMessage
 from raftfs.client.blocking.client import ReadWriteMode, ReadWriteTextMode
 from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
 from raftfs.common.http.request import ConnectionPeer
 from raftfs.config import ConfigModel, FrontendConfig, NodeConfig, RaftTimes
+from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
+
+
+def read_reference(name: str) -> str:
+    return (ROOT / "docs" / "reference" / name).read_text(encoding="utf-8")
 
 
 def undocumented_keys(kind: type[object]) -> set[str]:
     """Return the keys without a docstring, which docs/reference/configuration.md could not describe."""
-    return {name for name, _, words in attributes(kind) if not words}
+    return {name for name, words in attributes(kind) if not words}
 
 
 def test_every_configuration_key_is_documented() -> None:
@@ -64,13 +71,36 @@ def test_limits_are_formatted_in_the_unit_of_their_name() -> None:
 
 def missing_public_names(text: str) -> set[str]:
     """Return the public names of raftfs that the Python reference omits."""
-    return {name for name in raftfs.__all__ if not re.search(rf"^(##+|\|) \[?`{name}`", text, flags=re.MULTILINE)}
+    headings_and_items = re.findall(r"^(?:##+|-) `(\w+)`", text, flags=re.MULTILINE)
+    json_objects = re.findall(r"`(\w+)`", text.split(" objects of the library -->")[1])
+    return set(raftfs.__all__) - {*headings_and_items, *json_objects}
 
 
 def test_each_public_name_is_in_the_python_reference() -> None:
-    text = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
-    assert missing_public_names(text) == {"errors"}  # errors have their own table
+    text = read_reference("python.md")
+    assert missing_public_names(text) == {"errors"}  # errors have their own list
     assert missing_public_names(text.replace("## `Node`", "## `Nodes`")) == {"errors", "Node"}
+
+
+def test_each_method_of_a_namespace_has_its_signature() -> None:
+    text = read_reference("python.md")
+    for path, namespace in namespaces().items():
+        section = text.split(f"\n## `Client.{path}`\n")[1].split("\n## ")[0]
+        assert set(re.findall(r"^(?:- `|def )(\w+)\(", section, flags=re.MULTILINE)) == {*coroutine_methods(namespace)}
+
+
+def test_each_route_is_in_the_reference_unless_it_is_internal() -> None:
+    text = read_reference("http.md") + read_reference("http-admin.md")
+    operations = [one for one in all_operations() if one.method != "HEAD"]
+    missing = {one.route for one in operations if f"### `{one.method} {one.path}`" not in text}
+    assert missing == {one.route for one in operations if one.route.startswith(http.INTERNAL_ROUTES)}
+
+
+def test_commands_and_methods_with_special_treatment_exist() -> None:
+    command_headings = re.findall(r"^#+ `raftfs (.+)`", read_reference("cli.md"), flags=re.MULTILINE)
+    assert (commands.DESCRIBED_IN_FULL | commands.RUN_BY_THE_CHART) - {*command_headings} == set()
+    method_headings = re.findall(r"^#+ `Client\.(.+)`", read_reference("python.md"), flags=re.MULTILINE)
+    assert clients.DESCRIBED_IN_FULL - {*method_headings} == set()
 
 
 UNEXPORTED_TYPES = {
