@@ -1,10 +1,14 @@
-"""The limits that users can encounter, with their values from raftfs/limits.py."""
+"""The limits that users can encounter, with their values from the source."""
 
 from typing import Any
 
 from docs.references.markdown import join, table
-from raftfs import limits as constants
+from raftfs import limits
+from raftfs.server.api.access import passwords
+from raftfs.server.api.files import uploads
+from raftfs.server.state import rules
 
+_VALUES = vars(passwords) | vars(uploads) | vars(rules) | vars(limits)
 BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
 
 SECTIONS = {
@@ -17,13 +21,15 @@ SECTIONS = {
         "CONTENT_TYPE_BYTES_MAX": "Length of a content type",
         "APPEND_BYTES_MAX": "Size of one append",
         "COMPOSE_PARTS_MAX": "Parts of a composed file",
+        "COMPOSE_WRITTEN_BYTES_MAX": "Data in small pieces, which composing a file must copy",
         "COPY_ENTRIES_MAX": "Files and directories in one server-side copy",
         "SCANNED_NAMES_MAX": "Current and past names in a directory tree that one request restores from a revision",
     },
     "Requests": {
-        "TRANSACTION_OPERATIONS_MAX": "Operations in a transaction",
+        "TRANSACTION_OPERATIONS_MAX": "Operations in a transaction; also its conditions, or the paths that it reads",
         "TRANSACTION_BODY_BYTES_MAX": "JSON body of a transaction; the library uploads larger contents separately",
         "JSON_BODY_BYTES_MAX": "JSON body of other requests",
+        "UPLOAD_CHECKED_BYTES_MAX": "Body of a tus request with `Upload-Checksum`",
         "PAGE_ENTRIES_MAX": "Entries per page of a listing",
         "GLOB_BYTES_MAX": "Length of a wildcard pattern",
         "IDEMPOTENCY_KEY_BYTES_MAX": "Length of an idempotency key",
@@ -43,6 +49,8 @@ SECTIONS = {
     },
     "Per node": {
         "WATCHERS_MAX": "Concurrent watches",
+        "SHARE_TRIES_MAX": "Wrong passwords for a share link, before further attempts must wait",
+        "SHARE_TRY_S": "Interval between those attempts",
         "ARCHIVES_ENTRIES_MAX": "Entries of all ZIP downloads in progress; one token gets half",
         "ARCHIVE_OVERHEAD_ENTRIES": "Fixed overhead of each ZIP download, counted toward those entries",
         "UPLOADS_BYTES_MAX": "Memory for the chunks of uploads; tokens take turns when it is full",
@@ -65,6 +73,10 @@ SECTIONS = {
         "TOKEN_GRANTS_MAX": "Grants per access token",
         "ANCESTORS_MAX": "Ancestors of one credential",
         "DEPENDENT_KEYS_PER_PARENT_MAX": "Service accounts of one user or token",
+        "ACCESS_POLICIES_MAX": "Access policies",
+        "USER_POLICIES_MAX": "Access policies per user",
+        "BINDING_CONDITIONS_MAX": "Conditions per binding",
+        "SESSIONS_PER_PERSON_MAX": "Sessions of one person or workload; a further one revokes the oldest",
         "TEMPORARY_KEYS_MAX": "Temporary keys from `AssumeRole`; one token gets half",
         "TEMPORARY_KEY_S_MAX": "Lifetime of such a key",
         "SHARES_MAX": "Share links and public paths",
@@ -99,7 +111,7 @@ SECTIONS = {
         "S3_BUCKET_TAGS_MAX": "Tags per bucket",
         "S3_CORS_RULES_MAX": "CORS rules per bucket",
         "CORS_ORIGINS_MAX": "Default CORS origins of the cluster",
-        "POLICY_BYTES_MAX": "Size of a bucket policy",
+        "POLICY_BYTES_MAX": "Size of a bucket policy or an access policy",
     },
 }
 
@@ -109,7 +121,7 @@ def render_limits() -> str:
 
 
 def _render_section(title: str, rows: dict[str, str]) -> str:
-    cells = [(description, format_limit(name, getattr(constants, name))) for name, description in rows.items()]
+    cells = [(description, format_limit(name, _VALUES[name])) for name, description in rows.items()]
     return join(f"## {title}", table(("limit", "value"), cells))
 
 

@@ -43,8 +43,8 @@ class Shares[C](Namespace[C]):
         """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
         the servers store only its SHA-256 hash, so it cannot be shown again.
 
-        The link serves the current contents of the path, until its bucket is deleted or renamed. Its URL starts with
-        this client's first endpoint.
+        The link serves the current contents of the path, until that is deleted or moved, or your token is revoked. Its
+        URL starts with this client's first endpoint.
 
         - ``expires_s``: the link's lifetime in seconds, at most one year. The default is 7 days. A share never outlives
           the expiry of this client's access token.
