@@ -13,7 +13,7 @@ author = "the raftfs authors"
 project_copyright = "the raftfs authors, Apache License 2.0"
 version = release = __version__
 
-extensions = ["myst_parser"]
+extensions = ["myst_parser", "docs.references.openapi_file"]
 myst_enable_extensions = ["colon_fence", "deflist"]
 myst_heading_anchors = 4
 suppress_warnings = ["myst.strikethrough"]

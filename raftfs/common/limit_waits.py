@@ -1,6 +1,6 @@
 """How long work has waited at each limit of this process, for the metric ``raftfs_limit_wait_seconds_total``.
 
-``docs/design/overload.md`` lists the limits under the same names.
+``docs/operations/troubleshooting.md`` lists the limits under the same names.
 """
 
 import threading

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.repository import ROOT
 
-PAGES = [ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs" / "design").glob("*.md"))]
+PAGES = [ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted((ROOT / "docs" / "design").glob("*.md"))]
 CODE_DIRS = ("bench", "cli", "deploy", "docs/references", "raftfs", "scripts", "tests")
 
 DATA_PATHS = {"chunks/trimmed/", "journal/begun", "journal/term", "quarantine/", "snapshot/", "trimmed/", "unfinished/"}

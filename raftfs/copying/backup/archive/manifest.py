@@ -1,6 +1,6 @@
 """The manifest of a backup, in JSON Lines: the current tree, sorted by path, and from format 2 on also documents, the
 histories of paths and the trees of snapshots. Format 2 keeps most lines in segments (see ``segments``), which the
-reader expands. Reading and writing need little memory. ``docs/design/clients.md`` describes the format."""
+reader expands. Reading and writing need little memory. ``docs/design/backup-format.md`` describes the format."""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
