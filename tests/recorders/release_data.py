@@ -1,7 +1,9 @@
 """Records a node's data directory after a crash and after a shutdown, and two backups, for ``test_recorded_data.py``.
 The archive of 0.2.0 lacks what ``write_versions`` and ``create_credentials`` add, and its backups have no secrets.
 That of 0.3.0 lacks what ``create_policy_rules`` adds, and that of 0.4.0 what ``write_expendable_bucket`` adds.
-Those before 0.7.0 lack what ``end_public_access`` adds.
+Those before 0.7.0 lack what ``end_public_access`` adds, and those before 0.8.0 what ``replace_and_share`` adds.
+
+Set the release's version first: it names the archive, and the backups contain it.
 
 usage: python -m tests.recorders.release_data
 """
@@ -31,6 +33,7 @@ from tests.system.upgrades.recorded_data import (
     FORMAT_6_CONTENTS,
     FORMAT_8_CONTENTS,
     FORMAT_10_CONTENTS,
+    FORMAT_11_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -140,6 +143,25 @@ def end_public_access(fs: Client) -> None:
     fs.mkdir("/public/replaced")
 
 
+def replace_and_share(cluster: LocalCluster, fs: Client) -> None:
+    """Leave a replaced directory, a name with a new owner, a policy that denies a read, and a token's share."""
+    fs.write("/sets/current/old", b"old", parents=True)
+    fs.write("/sets/staged/new", FORMAT_11_CONTENTS["/sets/current/new"], parents=True)
+    fs.rename("/sets/staged", "/sets/current", replace=True)
+    fs.write("/sets/home/private", b"private", parents=True)
+    fs.mkdir("/sets/arriving")
+    fs.remove("/sets/home", recursive=True)
+    fs.rename("/sets/arriving", "/sets/home")
+
+    for path in ("/sets/open", "/sets/denied"):
+        fs.write(path, FORMAT_11_CONTENTS[path])
+    allow = {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::sets/*"]}
+    deny = allow | {"Effect": "Deny", "Resource": ["arn:aws:s3:::sets/denied", "arn:aws:s3:::sets/home/*"]}
+    fs.buckets.set_policy("sets", json.dumps({"Version": "2012-10-17", "Statement": [allow, deny]}))
+    with raftfs.connect(cluster.url, token=fs.admin.tokens.create("sharer", ["admin:/sets"])) as sharer:
+        sharer.shares.create("/sets/current", public=True)  # a link would expire within a year
+
+
 async def back_up(cluster: LocalCluster, folder: Path) -> None:
     identity = pyrage.x25519.Identity.generate()
     (folder / "identity").write_text(f"{identity}\n")
@@ -155,9 +177,9 @@ def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member
 
 
-def main() -> None:
-    path = archive_path(raftfs.__version__)
-    with tempfile.TemporaryDirectory() as name, Issuer() as issuer, tarfile.open(path, "w:xz") as archive:
+def record(path: Path) -> None:
+    """Write a new archive. An existing one is never replaced."""
+    with tempfile.TemporaryDirectory() as name, Issuer() as issuer, tarfile.open(path, "x:xz") as archive:
         folder = Path(name)
         cluster = LocalCluster(1, folder / "cluster", providers=[issuer.provider()], cluster_id=CLUSTER_ID)
         with cluster, cluster.client() as fs:
@@ -169,6 +191,7 @@ def main() -> None:
             create_policy_rules(fs)
             write_expendable_bucket(fs)
             end_public_access(fs)
+            replace_and_share(cluster, fs)
             token = fs.admin.tokens.create("reader", ["reader:/files"], s3=True)
             with raftfs.connect(cluster.url, token=fs.auth.login_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", CONTENTS["/history/signed"])
@@ -176,6 +199,7 @@ def main() -> None:
             facts["format_6"] = describe_format_6(fs)
             facts["expendable_buckets"] = ["expendable"]
             facts["has_ended_public_access"] = True
+            facts["has_replaced_directory"] = True
             for directory, end in (("killed", cluster.kill), ("stopped", cluster.stop)):
                 end("n1")
                 archive.add(cluster.data_dir("n1"), directory, filter=without_owner)
@@ -187,4 +211,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    record(archive_path(raftfs.__version__))

@@ -37,6 +37,7 @@ CONTENTS = {
 FORMAT_6_CONTENTS = {"/versioned/file": b"version 3", "/versioned/public": b"public"}
 FORMAT_8_CONTENTS = {"/expendable/largest-inline": pattern("largest inline", 65_535)}
 FORMAT_10_CONTENTS = {"/public/moved/ended": b"ended", "/public/restored/kept": b"kept"}
+FORMAT_11_CONTENTS = {"/sets/current/new": b"new", "/sets/open": b"open", "/sets/denied": b"denied"}
 USER_SECRET = "the secret of the user"
 ACCOUNT_SECRET = "the secret of the account"
 DENIED_USER = "_a+b"

@@ -14,10 +14,11 @@ import pytest
 from raftfs.client import Client
 from raftfs.common.net.tokens import s3_token
 from raftfs.copying import backup
-from raftfs.errors import Forbidden, ObjectLocked, Unauthorized
+from raftfs.errors import Forbidden, NotFound, ObjectLocked, Unauthorized
 from raftfs.server.offline import fsck
 from raftfs.testing import LocalCluster
 from tests.copying.portable.conftest import ROOT_TOKEN, Clusters, clusters
+from tests.recorders import release_data
 from tests.support.issuer import Issuer
 from tests.support.releases import released_formats
 from tests.system.upgrades.recorded_data import (
@@ -28,6 +29,7 @@ from tests.system.upgrades.recorded_data import (
     FORMAT_6_CONTENTS,
     FORMAT_8_CONTENTS,
     FORMAT_10_CONTENTS,
+    FORMAT_11_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -40,11 +42,21 @@ __all__ = ["clusters"]
 
 VERSIONS = (b"version 3", pattern("version 2", 40_000), b"version 1", b"version 0")
 RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock", "created_ms", "modified_ms")
+RECORDED_RELEASES = [release for format, release in released_formats().items() if format >= 5]
 
 
-@pytest.fixture(params=[release for format, release in released_formats().items() if format >= 5])
-def recorded(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    archive = archive_path(request.param)
+@pytest.fixture(scope="module", params=[*RECORDED_RELEASES, pytest.param("unreleased", marks=pytest.mark.deep)])
+def archive(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The archive of a release, or a new one, which shows that the recorder works for the next release."""
+    if request.param in RECORDED_RELEASES:
+        return archive_path(request.param)
+    path = tmp_path_factory.mktemp("unreleased") / "release.tar.xz"
+    release_data.record(path)
+    return path
+
+
+@pytest.fixture
+def recorded(archive: Path, tmp_path: Path) -> Path:
     folder = tmp_path / "recorded"
     folder.mkdir()
     subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive, "--directory", folder], check=True)
@@ -88,6 +100,8 @@ def expected_contents(facts: dict[str, Any]) -> dict[str, bytes]:
         contents |= FORMAT_8_CONTENTS
     if "has_ended_public_access" in facts:
         contents |= FORMAT_10_CONTENTS
+    if "has_replaced_directory" in facts:
+        contents |= FORMAT_11_CONTENTS
     return contents
 
 
@@ -98,6 +112,8 @@ def check_contents(fs: Client, facts: dict[str, Any]) -> None:
         assert fs.buckets.show(bucket).expendable_history
     if "has_ended_public_access" in facts:
         check_public_access(fs)
+    if "has_replaced_directory" in facts:
+        check_denied_read(fs)
 
 
 def check_public_access(fs: Client) -> None:
@@ -108,6 +124,24 @@ def check_public_access(fs: Client) -> None:
             visitor.read("/public/moved/ended")
         with pytest.raises(Unauthorized):
             visitor.stat("/public/replaced")
+
+
+def check_denied_read(fs: Client) -> None:
+    with Client(fs.options.endpoints[0], direct=False) as visitor:
+        assert visitor.read("/sets/open") == b"open"
+        with pytest.raises(Unauthorized):
+            visitor.read("/sets/denied")
+
+
+def check_records_of_the_past(fs: Client, connect: Callable[..., Client]) -> None:
+    """Check what format 11 added to the history, which a backup does not contain."""
+    removed = {entry.path: entry for entry in fs.trash.list("/sets")}
+    assert fs.read("/sets/current/old", at=removed["/sets/current"].at) == b"old"
+    (event,) = fs.history.changes("sharer", since=removed["/sets/current"].at)
+    assert [(one.change, one.path) for one in event.changes] == [("configured", "/sets/current")]
+    assert fs.read("/sets/home/private", at=removed["/sets/home"].at) == b"private"
+    with connect(token=fs.admin.tokens.create("owner", ["reader:/sets/home"])) as owner, pytest.raises(NotFound):
+        owner.read("/sets/home/private", at=removed["/sets/home"].at)
 
 
 def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Callable[..., Client]) -> None:
@@ -174,6 +208,8 @@ def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Pa
                 assert without_new_fields(describe_format_6(fs), facts["format_6"]) == facts["format_6"]
                 check_versions_and_users(fs, facts["format_6"], connect)
             check_history(fs)
+            if "has_replaced_directory" in facts:
+                check_records_of_the_past(fs, connect)
             check_locks_apply(fs)
             assert fs.admin.tokens.s3_secret("reader") == facts["token"]
             with connect(token=s3_token(facts["token"])) as reader:
