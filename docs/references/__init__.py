@@ -78,7 +78,6 @@ PARTS: dict[str, Callable[[], str]] = {
     "backups": partial(python.render_module, raftfs.backup),
     "servers": partial(python.render_names, "Node", "NodeConfig", "NodeStatus", "LocalCluster", level="##"),
     "errors of the library": python.render_errors,
-    "schema": schema.render_schema,
     "invariants of the tree": partial(schema.render_invariants, namespace),
     "invariants of contents": partial(schema.render_invariants, contents, patches),
     "invariants of kept versions": partial(schema.render_invariants, kept_versions),

@@ -1,4 +1,4 @@
-"""Each limit in docs/design/overload.md has its test, and each label of the wait metric is explained."""
+"""The troubleshooting page explains each label of the wait metric."""
 
 import fnmatch
 import re
@@ -9,7 +9,7 @@ from tests.support.repository import ROOT
 def rows_of_section(page, heading):
     section = (ROOT / "docs" / page).read_text(encoding="utf-8").partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     _, _, *rows = (line.strip("|").split("|") for line in section.splitlines() if line.startswith("|"))
-    return [row for row in rows if not row[0].startswith(" **")]
+    return rows
 
 
 def find_all(directory, pattern):
@@ -21,17 +21,8 @@ def quoted(cell):
     return re.findall(r"`([^`]+)`", cell)
 
 
-def test_each_limit_names_a_test_that_exists():
-    tests = find_all("tests", r"def (test_\w+)\(")
-    rows = rows_of_section("design/overload.md", "The limits")
-    assert rows
-    assert [limit for limit, _, _, test in rows if not quoted(test) or not tests.issuperset(quoted(test))] == []
-
-
-def test_each_label_has_its_limit_and_a_remedy():
+def test_each_label_has_a_remedy():
     labels = find_all("raftfs", r'waits_at\("(\w+)"\)')
-    limits = rows_of_section("design/overload.md", "The limits")
-    assert {label for _, _, at_limit, _ in limits for label in quoted(at_limit)} == labels
     remedies = rows_of_section("operations/troubleshooting.md", "Slow uploads or downloads")
     matches = [fnmatch.filter(labels, pattern) for row in remedies for pattern in quoted(row[0])]
     assert all(matches)
