@@ -7,7 +7,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 _REQUESTS = re.compile(
-    r'^raftfs_http_request_seconds_count\{.*route="(?:files|dirs|transactions|rename|copy|export[^"]*)".*\} (\S+)', re.M
+    r'^raftfs_http_request_seconds_count\{.*route="(?:files|dirs|transactions|rename|copy|(?:export|forget)[^"]*)"'
+    r".*\} (\S+)",
+    re.M,
 )
 _COMMIT_INDEX = re.compile(r"^raftfs_raft_commit_index (\S+)", re.M)
 

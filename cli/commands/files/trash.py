@@ -1,15 +1,18 @@
 """``raftfs trash``: list, restore and permanently delete the deleted files that the history still has."""
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import batched
 from typing import Annotated
 
 import typer
 
 from raftfs import limits
+from raftfs.common.deleted_versions import ListedVersion, select_deleted_revisions
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import plural
-from raftfs.errors import AlreadyExists, InvalidRequest, NotFound, ObjectLocked, PreconditionFailed
+from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound, ObjectLocked, PreconditionFailed
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.revisions import AtOption
 from raftfs_cli.commands.files import history, trash_restore
@@ -19,6 +22,7 @@ from raftfs_cli.commands.files.transfer import is_store_directory
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.batched_reads import EXPORT_REJECTIONS, export_entries
 lazy from raftfs.client.api.listing import iter_pages
 lazy from raftfs.client.api.transfer import for_each
 
@@ -164,6 +168,8 @@ async def _find_deleted_files(top: str, client: AsyncClient) -> dict[str, StoreR
 
 
 async def _find_paths_in_use(deleted: list[str], client: AsyncClient) -> list[str]:
+    with suppress(*EXPORT_REJECTIONS):
+        return sorted({entry.path async for page in export_entries(client, deleted, {}) for entry in page.entries})
     in_use = []
 
     async def check(path: str) -> None:
@@ -176,46 +182,48 @@ async def _find_paths_in_use(deleted: list[str], client: AsyncClient) -> list[st
 
 async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClient) -> _Outcome:
     done = _Outcome()
+    left: list[str] = []
 
-    async def delete(path: str) -> None:
-        revisions = await _revisions_to_delete(client, path, files[path])
+    async def delete_together(batch: tuple[str, ...]) -> None:
         try:
-            for start in range(0, len(revisions), limits.TRANSACTION_OPERATIONS_MAX):
-                batch = revisions[start : start + limits.TRANSACTION_OPERATIONS_MAX]
-                # ``if_absent``: a file that was restored since its history was read can have one of these revisions.
-                forgotten = await client.history.delete(path, batch, if_absent=True)
-                if forgotten.detail:
-                    done.retained[path] = forgotten.detail
-        except PreconditionFailed:
-            pass  # the file was restored meanwhile, so it is no longer in the trash
-        except ObjectLocked as error:
-            done.locked[path] = error.detail
-        else:
-            if revisions:
+            results = await client.history._delete_trashed({path: files[path] for path in batch})
+        except Forbidden:  # each file then gets its own error
+            left.extend(batch)
+            return
+        for path, one in zip(batch, results, strict=True):
+            if one.result == "left":
+                left.append(path)
+            elif one.result == "deleted":
                 done.deleted.append(path)
+            if one.detail:
+                done.retained[path] = one.detail
 
-    await for_each([*files], delete, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    async def delete_alone(path: str) -> None:
+        await _delete_file(client, path, files[path], done)
+
+    batches = batched(files, limits.EMPTIED_FILES_MAX, strict=False)
+    await for_each(batches, delete_together, limits.CLIENT_BATCHES_AT_ONCE)
+    await for_each(left, delete_alone, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     done.deleted.sort()
     return done
 
 
-async def _revisions_to_delete(client: AsyncClient, path: str, deleted_at: StoreRevision) -> list[int]:
-    """Return the revisions of a deleted file's versions, oldest first, or none if it was restored or its path is in
-    use again. The versions of a later file that has moved on to another path are left out."""
-    revisions: set[int] = set()
-    later_inodes: set[int | None] = set()
-    before = None
-    while True:
-        page = await client.history.list(path, limit=limits.PAGE_ENTRIES_MAX, before=before)
-        for version in page.versions:
-            if version.until is None:
-                return []
-            if version.until > deleted_at:
-                later_inodes.add(version.inode)
-            elif version.inode in later_inodes:
-                return []
-            elif version.type != "directory":
-                revisions.add(version.revision)
-        before = page.next
-        if before is None:
-            return sorted(revisions)
+async def _delete_file(client: AsyncClient, path: str, deleted_at: StoreRevision, done: _Outcome) -> None:
+    versions = [
+        ListedVersion(one.revision, one.until, one.inode, one.type == "directory")
+        async for one in await client.history.list(path, limit=limits.PAGE_ENTRIES_MAX)
+    ]
+    revisions = select_deleted_revisions(versions, deleted_at)
+    try:
+        for batch in batched(revisions, limits.TRANSACTION_OPERATIONS_MAX, strict=False):
+            # ``if_absent``: a file that was restored since its history was read can have one of these revisions.
+            forgotten = await client.history.delete(path, batch, if_absent=True)
+            if forgotten.detail:
+                done.retained[path] = forgotten.detail
+    except PreconditionFailed:
+        pass  # the file was restored meanwhile, so it is no longer in the trash
+    except ObjectLocked as error:
+        done.locked[path] = error.detail
+    else:
+        if revisions:
+            done.deleted.append(path)

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import Final
 from urllib.parse import quote
 
 from raftfs import limits
@@ -12,6 +13,9 @@ from raftfs.client.export_pages import TreeEntry, TreePage, decode_page
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, Unauthorized
+
+EXPORT_REJECTIONS: Final = (Unauthorized, Forbidden, InvalidRequest, BadAnswer, *FILE_READ_ERRORS)
+"""After these, ordinary reads may still work: an export needs more permissions, and a proxy may reject its long URL."""
 
 
 def split_for_urls(paths: Sequence[str], other_bytes: int = 0) -> Iterator[list[str]]:
@@ -59,8 +63,7 @@ async def read_small_files(
     found: dict[str, TreeEntry] = {}
     if len(paths) == 1:
         return found
-    # An export needs more permissions than a read, and a proxy may reject its long URL.
-    with suppress(Unauthorized, Forbidden, InvalidRequest, BadAnswer, *FILE_READ_ERRORS):
+    with suppress(*EXPORT_REJECTIONS):
         async for page in export_entries(client, paths, {**query, "data_since": "0"}):
             for entry in page.entries:
                 if entry.type == "file" and entry.size == 0:

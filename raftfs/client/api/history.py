@@ -1,7 +1,7 @@
 """``fs.history``: old versions of files, positions in the history, and undoing an author's changes."""
 
 import dataclasses
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from raftfs import limits, models
 from raftfs.client.api.leases import HeldLease
@@ -19,6 +19,7 @@ from raftfs.errors import (
     RaftfsError,
 )
 from raftfs.models.validation import build_model
+lazy from raftfs.models.trash import EmptiedFile, EmptiedFiles, EmptyTrashRequest, TrashedFile
 
 
 class History[C](Namespace[C]):
@@ -105,6 +106,12 @@ class History[C](Namespace[C]):
         )
         claim = condition_headers(None, lease=lease)
         return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), models.Forgotten)
+
+    async def _delete_trashed(self, deleted_at: Mapping[str, StoreRevision]) -> Sequence[EmptiedFile]:
+        """Permanently delete up to EMPTIED_FILES_MAX deleted files, given with the revisions of their deletions."""
+        files = [TrashedFile(path=path, deleted_at=revision) for path, revision in deleted_at.items()]
+        emptied = await self._write("POST", "/v1/forget/trash", EmptyTrashRequest(files=files), EmptiedFiles, None)
+        return emptied.results
 
     @call
     async def tag(

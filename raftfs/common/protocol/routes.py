@@ -101,6 +101,7 @@ ROUTES: Final = {
     "public-entries": Route("/v1/public-entries/{path}", _by_path("GET")),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS, slow="POST"),
+    "forget/trash": Route("/v1/forget/trash", _POST_PATHS, slow="POST"),
     "delete-keys": Route("/v1/delete-keys", _POST_PATHS, slow="POST"),
     "directory-keys": Route("/v1/directory-keys", _POST_PATHS, slow="POST"),
     "version-tags": Route("/v1/version-tags", _POST_PATHS, slow="POST"),

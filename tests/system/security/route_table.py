@@ -71,6 +71,7 @@ READ, WRITE, MANAGE = (needs(role, "/team") for role in ("reader", "writer", "ad
 READ_ALL, WRITE_ALL, ADMIN = (needs(role, "/") for role in ("reader", "writer", "admin"))
 
 _FILE = [("PUT", "/v1/files/team/w/<n>?parents", b"x")]
+_TWO_SCOPES = ("/team/f", "/tea/f")
 _REMOVED = [*_FILE, ("DELETE", "/v1/files/team/w/<n>", None)]
 _WORM, _UNTIL_MS = {"path": "/team/worm/<n>"}, 2**42
 _RETAIN = f"/v1/files/team/worm/<n>?retention_mode=governance&retain_until_ms={_UNTIL_MS}"
@@ -225,6 +226,10 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/forget", WRITE, 200, {"path": "/team/f", "revisions": [1]}),
         Row("/v1/forget", nobody, 200, {"path": "/zqReplicatedPath/f", "revisions": [1]}),
         Row("/v1/forget", ADMIN, 200, {"path": "/zqReplicatedPath/f", "revisions": [1], "as_replicator": True}),
+    ],
+    ("forget/trash", "POST"): [
+        Row("/v1/forget/trash", WRITE, 200, {"files": [{"path": "/team/w/<n>", "deleted_at": 2**40}]}, _REMOVED),
+        Row("/v1/forget/trash", WRITE_ALL, 200, {"files": [{"path": path, "deleted_at": 1} for path in _TWO_SCOPES]}),
     ],
     ("delete-keys", "POST"): [
         Row("/v1/delete-keys", WRITE, 200, {"keys": [{"path": "/team/w/<n>"}]}),

@@ -36,6 +36,7 @@ _F = "/team/w/<n>"
 _FILE = [("PUT", f"/v1/files{_F}?parents", b"old")]
 _REPLACED = [*_FILE, ("PUT", f"/v1/files{_F}", b"new")]
 _REMOVED = [*_FILE, ("DELETE", f"/v1/files{_F}", None)]
+_TRASHED = {"path": _F, "deleted_at": 2**40}
 _BUCKET = [("PUT", "/v1/buckets/<n>", {})]
 _VERSIONED = [("PUT", "/v1/buckets/<n>", {"versioning": "Enabled"})]
 _UPLOAD = [("PUT", f"/v1/uploads?path={_F}&upload=<n>", b"x")]
@@ -99,6 +100,7 @@ CASES = [
     Case("delete", f"DELETE /v1/files{_F}", before=_FILE),
     Case("delete", f"DELETE /v1/dirs{_F}?recursive", before=[("PUT", f"/v1/files{_F}/f?parents", b"x")]),
     Case("delete-versions", "POST /v1/forget", {"path": _F, "revisions": ["<old>"]}, _REPLACED),
+    Case("delete-versions,list-versions", "POST /v1/forget/trash", {"files": [_TRASHED]}, _REMOVED),
     Case("delete", f"DELETE /v1/files{_F}/f?as_key", before=_FILE),
     Case("delete", "POST /v1/delete-keys", {"keys": [{"path": f"{_F}/f", "version_id": "null"}]}, _FILE),
     Case("delete-versions", "POST /v1/delete-keys", {"keys": [{"path": "/<n>/f", "version_id": "null"}]}, _VERSIONED),

@@ -22,6 +22,7 @@ _COUNTED_ROUTES: Final = frozenset(
         "compose",
         "undelete",
         "forget",
+        "forget/trash",
         "delete-keys",
         "directory-keys",
         "transactions",

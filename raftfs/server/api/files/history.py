@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from raftfs import models
 from raftfs.common.buckets import MalformedSetting
 from raftfs.common.http import Request, Response, json_response
+from raftfs.common.http.request import AuditedItem
 from raftfs.common.input_mistakes import has_invisible_characters
 from raftfs.common.paths import normalize
 from raftfs.common.relative_times import parse_relative_time
@@ -28,6 +29,7 @@ from raftfs.errors import (
     SnapshotNotFound,
 )
 from raftfs.limits import PAGE_ENTRIES_DEFAULT
+from raftfs.models.trash import EmptiedFiles, EmptyTrashRequest
 from raftfs.server.api.files.reading import json_read_response
 from raftfs.server.api.protocol.authors import VisibleAuthors
 from raftfs.server.api.protocol.command_fields import command_from
@@ -47,6 +49,7 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import has_role, visible_snapshots
 from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
+from raftfs.server.service.files.trash_emptying import DeletedFile, TrashEmptier
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.service.visible_past import VisiblePast
@@ -209,6 +212,27 @@ class HistoryRoutes(RouteGroup):
             forgotten["version_ids"] = [done.version_id for done in versions if done.version_id]
             forgotten["marker_ids"] = [done.version_id for done in removals if done.version_id]
         return json_response(forgotten)
+
+    @json_write_endpoint(
+        "POST /v1/forget/trash",
+        "Permanently delete several deleted files, with all their versions.",
+        text="This has the effect of listing the history of each file, and passing its versions to `POST /v1/forget` "
+        "with `if_absent`. The request is denied unless all of that is permitted. It is not atomic.",
+        body=EmptyTrashRequest,
+        responses={200: ResponseSpec("The result for each file.", EmptiedFiles)},
+    )
+    async def empty_trash(self, request: Request, write: WriteOptions, body: EmptyTrashRequest) -> Response:
+        files = [DeletedFile(normalize(file.path), file.deleted_at) for file in body.files]
+        outcomes = await TrashEmptier(self.service.proposer, self.service.list_thread, write).delete(files)
+        results = []
+        request.audited_items = []
+        for file, outcome in zip(files, outcomes, strict=True):
+            if isinstance(outcome, str):
+                results.append({"result": outcome, "detail": ""})
+            else:
+                results.append({"result": "deleted", "detail": outcome.detail})
+                request.audited_items.append(AuditedItem(file.path, None, outcome.revision))
+        return json_response({"results": results})
 
     @json_write_endpoint(
         "POST /v1/version-tags",

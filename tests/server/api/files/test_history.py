@@ -95,6 +95,43 @@ async def test_forget_permanently_deletes_versions_and_deletion_records(api: Api
     assert await api("GET", "files/f") == (200, b"good")
 
 
+async def trash_file(api: ApiDriver, name: str) -> dict[str, object]:
+    """Write two versions of a file and delete it. Return its item for ``forget/trash``."""
+    await api("PUT", f"files/{name}", b"first")
+    _, written = await api("PUT", f"files/{name}", b"last")
+    await api("DELETE", f"files/{name}")
+    return {"path": f"/{name}", "deleted_at": written["revision"] + 1}
+
+
+async def test_emptying_the_trash_skips_restored_files_and_repeats_its_results(api: ApiDriver) -> None:
+    body = {"files": [await trash_file(api, name) for name in ("gone", "restored", "reused", "moved")]}
+    await api("POST", "undelete", {"from": "/restored"})
+    await api("PUT", "files/reused", b"new")
+    await api("POST", "undelete", {"from": "/moved"})
+    await api("POST", "rename", {"from": "/moved", "to": "/arrived"})
+    for _ in range(2):
+        _, done = await api("POST", "forget/trash", body, **{"Idempotency-Key": "one request"})
+        assert [one["result"] for one in done["results"]] == ["deleted", "skipped", "skipped", "skipped"]
+    assert (await api("GET", "history/gone"))[1]["versions"] == []
+    assert len((await api("GET", "history/reused"))[1]["versions"]) == 3
+    assert await api("GET", "files/restored") == await api("GET", "files/arrived") == (200, b"last")
+    assert (await api("POST", "forget/trash", body))[1]["results"][0]["result"] == "skipped"
+
+
+async def test_emptying_the_trash_never_deletes_a_file_that_is_restored_meanwhile(api: ApiDriver) -> None:
+    names = [f"f{number}" for number in range(16)]
+    body = {"files": [await trash_file(api, name) for name in names]}
+
+    async def restore_in_turn() -> list[str]:
+        return [name for name in names if (await api("POST", "undelete", {"from": f"/{name}"}))[0] == 201]
+
+    restored, (_, done) = await asyncio.gather(restore_in_turn(), api("POST", "forget/trash", body))
+    for name, one in zip(names, done["results"], strict=True):
+        assert (one["result"] == "deleted") == (name not in restored)
+    for name in restored:
+        assert await api("GET", f"files/{name}") == (200, b"last")
+
+
 async def test_snapshot_protects_its_revision_from_pruning(api: ApiDriver, cluster: InProcessCluster) -> None:
     await api("PUT", "files/f", b"old")
     status, created = await api("POST", "snapshots", {"name": "before", "expires_s": 60})
