@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from raftfs.server.state.commands import Author, Envelope, Transaction
 from raftfs.server.state.queries.events import Change
+from raftfs.server.state.queries.version_lookup import FoundVersion
 from raftfs.server.state.tables.authorship import LIFECYCLE
 
 
@@ -50,6 +51,14 @@ class Progress(Struct):
         self.operation_starts = []
 
 
+class VersionSearch(Struct, frozen=True):
+    """The result of looking up the versions of a path by their ``ids``, and the ``searched_rows`` that it counted."""
+
+    ids: list[str]
+    found: dict[str, FoundVersion]
+    searched_rows: int
+
+
 class CommandContext(Struct, frozen=True):
     """To apply a part of a command under other terms, pass a modified copy. All copies share one ``progress``."""
 
@@ -65,6 +74,8 @@ class CommandContext(Struct, frozen=True):
     """Whether a version with ``CommitFile.imported`` is being written."""
     are_quotas_waived: bool = False
     """For changes that another cluster has already accepted, and for files that no read ever sees."""
+    version_search: VersionSearch | None = None
+    """For the ``Forget`` that is a step of ``DeleteKeys``: the search of its path, since which nothing has changed."""
 
     @property
     def is_replicating(self) -> bool:

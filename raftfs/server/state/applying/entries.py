@@ -8,7 +8,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state.applying.envelopes import is_plain_write
 from raftfs.server.state.applying.execution import CommandExecutor, buffered_command_paths
 from raftfs.server.state.applying.parts import StateParts
-from raftfs.server.state.commands import Code, Envelope, Result, encode, encode_result_for_hash
+from raftfs.server.state.commands import Code, Envelope, Result, SwitchFormat, encode, encode_result_for_hash
 from raftfs.server.state.context import CommandContext, Progress
 from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.lifecycle.ages import record_skipped_time
@@ -64,7 +64,12 @@ class EntryApplier:
         results = []
         for command, envelope in zip(commands, envelopes, strict=True):
             progress = Progress(self._meta.revision)
-            result = self._apply_envelope(envelope, progress)
+            if envelope is not None and not isinstance(envelope.command, SwitchFormat):
+                self._parts.db.fixed_format = self._meta.format
+            try:
+                result = self._apply_envelope(envelope, progress)
+            finally:
+                self._parts.db.fixed_format = None
             steps += progress.finished_steps
             results.append(result)
             # Results do not contain file contents, so the commands are hashed too.

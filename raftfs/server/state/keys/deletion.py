@@ -11,7 +11,7 @@ from raftfs.common.buckets import MalformedSetting
 from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import AppliedOperation, Code, KeyDeletion, Result
-from raftfs.server.state.context import CommandContext
+from raftfs.server.state.context import CommandContext, VersionSearch
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Handler
@@ -212,12 +212,15 @@ class KeyDeleter:
     ) -> list[_Outcome]:
         path = group[0].path
         self._rows.flush()
-        found = self._versions.find(context, path, [key.version_id for key in group if key.version_id])
+        requested = [key.version_id for key in group if key.version_id]
+        searched_before = context.progress.searched_rows
+        found = self._versions.find(context, path, requested)
+        search = VersionSearch(requested, found, context.progress.searched_rows - searched_before)
         outcomes = [self._examine(context, key, found.get(key.version_id or ""), bypass_governance) for key in group]
         ids = [one.version_id for one in outcomes if one.code is Code.OK and one.version_id]
         if ids:
             forget = c.Forget(path, [], bypass_governance=bypass_governance, version_ids=ids, gaps=group[0].gaps)
-            result = self._step(context, path, forget)
+            result = self._step(replace(context, version_search=search), path, forget)
             if result.code >= Code.NOT_FOUND:
                 raise Rejected(result.code, result.detail)
         return outcomes

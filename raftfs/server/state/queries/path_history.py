@@ -222,10 +222,11 @@ def _bindings_within_parent(
 
 
 def _clip_binding_to_parent(binding: NameBinding, outer: NameBinding) -> NameBinding:
-    since = max(binding.since, outer.since)
-    if binding.until <= outer.until:
-        return binding._replace(since=since)
-    return binding._replace(since=since, until=outer.until, ended_ms=outer.ended_ms)
+    if binding.until > outer.until:
+        return NameBinding(binding.inode, max(binding.since, outer.since), outer.until, outer.ended_ms)
+    if binding.since < outer.since:
+        return NameBinding(binding.inode, outer.since, binding.until, binding.ended_ms)
+    return binding
 
 
 class PathHistory:
@@ -476,7 +477,7 @@ class PathHistory:
                     continue
                 since = hidden.since if hidden is not None and span.since == hidden.reinstated_at else span.since
                 if since < limit:
-                    yield span._replace(since=since)
+                    yield span if since == span.since else span._replace(since=since)
             newer = binding.since
 
     def _find_start_in_same_command(self, path: str, end: int) -> int | None:

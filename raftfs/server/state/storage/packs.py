@@ -27,7 +27,7 @@ from raftfs.common.disk.folios import FOLIO_BYTES_MAX, round_up_to_folio
 from raftfs.common.disk.read_errors import BLOCK_BYTES, DISK_ERRNOS, block_start, is_unreadable, open_checked, read_at
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
-from raftfs.server.state.storage.active_format import active_format
+from raftfs.server.state.storage.active_format import FormatConnection, active_format
 from raftfs.server.state.storage.page_checksums import sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.read_hooks import FileHook, VirtualFile
@@ -260,7 +260,7 @@ class PackReader:
             os.close(self._files.popitem()[1][0])
 
 
-class StateConnection(sqlite3.Connection):
+class StateConnection(FormatConnection):
     """A SQLite connection to a state database, together with the database's packs."""
 
     packs: PackReader

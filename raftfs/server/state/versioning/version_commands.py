@@ -41,6 +41,9 @@ class VersionCommandHandler:
         return {Forget: self._forget}
 
     def find(self, context: CommandContext, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
+        if (search := context.version_search) is not None and search.ids == ids:
+            self._tree.count_searched_rows(context, search.searched_rows)  # the count decides where a command ends
+            return search.found
         check_path(path, self._meta.rules)
         settled = context.progress.revision_before_step
         try:
