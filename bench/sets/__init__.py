@@ -21,6 +21,7 @@ TIME_SHARES: Final = {
     "data_sets": 30,
     "disks": 40,
     "release": 50,
+    "survey": 40,
     "s3_clients": 22,
     "s3_clients_tls": 24,
 }
