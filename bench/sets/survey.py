@@ -2,6 +2,7 @@
 
 import os
 import re
+import statistics
 from operator import attrgetter
 from typing import Final
 
@@ -62,8 +63,9 @@ def _select_ways(job: Job, only: str, *, has_fuse: bool) -> list[str]:
 
 
 def _measure_startup_s(site: Site) -> float:
-    costs = [site.meter.measure(lambda: site.command("stat", "/"))[1] for _ in range(_STARTUP_RUNS)]
-    return min(cost.client_s for cost in costs)
+    """``mkdir`` loads the whole client, like the commands of the jobs."""
+    costs = [site.meter.measure(lambda: site.command("mkdir", site.new_path()))[1] for _ in range(_STARTUP_RUNS)]
+    return statistics.median(cost.client_s for cost in costs)
 
 
 def _measure_way(site: Site, job: Job, way: str, rounds: int, startup_s: float) -> Cost:

@@ -82,7 +82,7 @@ def _walk_with_django(site: Site, directory: str) -> list[str]:
 def _walk_with_webdav(site: Site, directory: str) -> list[str]:
     (body,) = site.request_each(WEBDAV_URL, "PROPFIND", [directory], Depth="1")
     _itself, *children = re.findall(r"href>(/[^<]*)<", body.decode())
-    files = []
+    files: list[str] = []
     for child in children:
         files += _walk_with_webdav(site, child) if child.endswith("/") else [child]
     return files

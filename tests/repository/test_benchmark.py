@@ -20,6 +20,8 @@ from bench.objects import ObjectFactory, Payload
 from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
 from bench.stores import PAGE_KEYS, StatusError, Store
+from bench.survey.meter import Cost
+from bench.survey.ranking import rank
 from bench.throttle import throttled
 from docs.references.performance import is_conclusive_loss
 from tests.support.repository import ROOT
@@ -142,6 +144,17 @@ def test_summary_adds_the_worst_workload_of_each_variant() -> None:
         "| slow | 0.50/s | 1.00/s | **0.50** | **0.60** |",
         "| slow_with_tls | 1.00/s | 1.00/s | **1.00** | **0.40** |",
     ]
+
+
+def test_survey_ranks_each_way_against_the_cheapest_of_its_job() -> None:
+    costs = {
+        ("Copy", "library"): Cost(0.5, 1.5, 10, 10),
+        ("Copy", "command"): Cost(0.5, 0.5, 10, 10),
+        ("List", "library"): Cost(0.0, 0.0, 1, 0),
+        ("List", "mount"): Cost(0.1, 0.1, 100, 0),
+    }
+    gaps = [(name, round(gap)) for name, gap, _ in rank(costs)]
+    assert gaps == [("List: `mount`", 10), ("Copy: `library`", 2), ("Copy: `command`", 1), ("List: `library`", 1)]
 
 
 def test_busiest_processes_bound_the_request_rate() -> None:

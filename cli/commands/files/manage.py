@@ -2,15 +2,16 @@
 
 import re
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
 from raftfs.common import paths
-from raftfs.common.revisions import FileRevision
+from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, PreconditionFailed, RaftfsError
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths, targets
@@ -22,12 +23,14 @@ from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_deferred_errors
 lazy from raftfs.client import AsyncClient, Slice, copy_and_move
+lazy from raftfs.client.api import batched_reads
 lazy from raftfs.client.api.batched_changes import Change, apply_in_order, file_removal
 lazy from raftfs.client.http.body import make_body, spool_to_seekable
 lazy from raftfs.models import Entry
 
-type _Change = Change[Entry | str | None]
-"""Its result is what to print, or None if nothing was changed."""
+type _Result = Entry | str | None
+"""What to print, or None if nothing was changed."""
+type _Change = Change[_Result]
 
 SourcesAndTarget = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_store_path)
@@ -167,7 +170,7 @@ def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
         moves = await _plan_targets(client, client, stored)
         copy_and_move.check_moves([(match.path, target) for match, target in moves])
         changes = [(match, _plan_change(client, "rename", match, target, no_replace)) for match, target in moves]
-        async for done in _apply_to_matches(client, changes):
+        async for done in _move_or_copy_matches(client, changes):
             yield done
 
     _apply_and_print_changes(move, "moved to")
@@ -218,7 +221,7 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
             else:
                 change = Change(one.source.path, partial(merge, client, one), None, None)
             changes.append((one.source, change))
-        async for done in _apply_to_matches(client, changes):
+        async for done in _move_or_copy_matches(client, changes):
             yield done
 
     _apply_and_print_changes(copy if selection.is_selected(target_cluster) else copy_to_other_cluster, "created")
@@ -314,18 +317,43 @@ def _plan_change(
     client: AsyncClient, call: copy_and_move.Call, source: Match, target: str, no_replace: bool
 ) -> _Change:
     add = None
-    if source.listed_file and not output.is_json_mode():  # that prints entries, which a transaction does not report
+    if source.listed_file:
         add = copy_and_move.file_change(call, source.path, target, replace=not no_replace)
     alone = partial(_rename_or_copy, client, call, source.path, target, no_replace=no_replace)
     return Change(source.path, alone, add, target)
 
 
-async def _apply_to_matches(client: AsyncClient, changes: list[tuple[Match, _Change]]) -> AsyncIterator[Entry | str]:
+async def _move_or_copy_matches(
+    client: AsyncClient, changes: list[tuple[Match, _Change]]
+) -> AsyncIterator[Entry | str]:
+    """Like ``_apply_to_matches``. With --json, look up the new entries, which a transaction does not report."""
+    complete = None
+    batched_targets = [str(change.batched_result) for _, change in changes if change.add is not None]
+    if output.is_json_mode() and len(batched_targets) > 1:
+        if await batched_reads.may_read_entries(client, batched_targets[0]):
+            complete = partial(_look_up_targets, client)
+        else:
+            changes = [(match, replace(change, add=None)) for match, change in changes]
+    async for done in _apply_to_matches(client, changes, complete):
+        yield done
+
+
+async def _look_up_targets(client: AsyncClient, results: list[_Result], revision: StoreRevision) -> list[_Result]:
+    created = [str(path) for path in results]
+    found = await batched_reads.read_entries(client, created, revision)
+    return [found.get(path) or await _entry_or_path(client, path) for path in created]
+
+
+async def _apply_to_matches(
+    client: AsyncClient,
+    changes: list[tuple[Match, _Change]],
+    complete: Callable[[list[_Result], StoreRevision], Awaitable[list[_Result]]] | None = None,
+) -> AsyncIterator[Entry | str]:
     """Yield what was changed. The error of a path that was given by name ends the command, but after that of a
     pattern's match, the others are still processed."""
     with reporting_deferred_errors() as deferred:
         tolerant = [change if match.entry is None else deferred.guard(change) for match, change in changes]
-        async for done in apply_in_order(client, tolerant):
+        async for done in apply_in_order(client, tolerant, complete=complete):
             if done is not None:
                 yield done
 

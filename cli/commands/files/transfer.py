@@ -4,7 +4,7 @@ import contextlib
 import errno
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Annotated, Any, Literal
@@ -15,7 +15,7 @@ from raftfs import limits
 from raftfs.client.local import durability, stored_links
 from raftfs.common import paths
 from raftfs.common.disk import windows_paths
-from raftfs.common.revisions import FileRevision
+from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.wording import plural
 from raftfs.errors import (
     Forbidden,
@@ -183,19 +183,25 @@ class _PutCommand:
         self, client: AsyncClient, uploads: list[targets.PlannedUpload]
     ) -> dict[targets.PlannedUpload, dict[str, Any]]:
         """Upload the small files, and return their results. --json prints entries, which a batch does not report."""
-        if len(uploads) < 2 or self.options or self.ack != "quorum" or output.is_json_mode():
+        if len(uploads) < 2 or self.options or self.ack != "quorum":
+            return {}
+        if output.is_json_mode() and not await batched_reads.may_read_entries(client, uploads[0].target):
             return {}
         by_target = {upload.target: upload for upload in uploads}
         files = await to_thread(find_regular_files, {upload.target: upload.source for upload in uploads})
         batched, _ = split_by_size(files)
         tally = Tally(self.meter.add_transfer(), sum(size for _, _, size in batched), len(batched))
-        results = {}
+        sent: dict[str, OperationResult] = {}
 
         async def record(path: str, result: OperationResult) -> None:
-            results[by_target[path]] = {"path": path, "size": result.size}
+            sent[path] = result
 
         await client._send_small_files(batched, tally, self.jobs, record)
         tally.drop_unfinished()
+        results = {by_target[path]: {"path": path, **result.model_dump()} for path, result in sent.items()}
+        if output.is_json_mode():
+            entries = await _look_up_sent_files(client, sent)
+            results |= {by_target[entry.path]: entry.model_dump() for entry in entries}
         return results
 
     async def _send(self, client: AsyncClient, upload: targets.PlannedUpload) -> dict[str, Any]:
@@ -215,6 +221,19 @@ class _PutCommand:
         local = _unbuffered_stdin() if upload.source == targets.STDIO else Path(upload.source)
         entry = await client.put(local, upload.target, progress=report, parents=True, ack=self.ack, **self.options)
         return entry.model_dump()
+
+
+async def _look_up_sent_files(client: AsyncClient, sent: Mapping[str, OperationResult]) -> list[Entry]:
+    """Return the entries of the uploaded versions. Those uploads have succeeded even if a lookup fails."""
+    current = await batched_reads.read_entries(client, [*sent])
+    entries = []
+    for path, result in sent.items():
+        if path in current and current[path].revision == result.revision:
+            entries.append(current[path])
+            continue
+        with contextlib.suppress(RaftfsError):  # another client may have replaced it
+            entries.append(await client.stat(path, at=StoreRevision(result.revision)))
+    return entries
 
 
 def _unbuffered_stdin() -> IO[bytes]:

@@ -13,6 +13,7 @@ from raftfs import limits
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.transactions import Transaction, TransactionMixin
 from raftfs.client.api.transfer import add_batch_to_error, is_batch_rejection
+from raftfs.common.revisions import StoreRevision
 from raftfs.errors import RaftfsError, Unauthorized
 
 type AddChange = Callable[[Transaction], object]
@@ -65,14 +66,25 @@ def file_removal(path: str) -> AddChange:
 
 
 async def apply_in_order[T](
-    client: TransactionMixin, changes: Iterable[Change[T]], lease: HeldLease | None = None
+    client: TransactionMixin,
+    changes: Iterable[Change[T]],
+    lease: HeldLease | None = None,
+    complete: Callable[[list[T], StoreRevision], Awaitable[list[T]]] | None = None,
 ) -> AsyncIterator[T]:
-    """Apply the changes, and yield their results. The first error that ``apply_alone`` raises ends the iteration."""
+    """Apply the changes, and yield their results. The first error that ``apply_alone`` raises ends the iteration.
+    ``complete`` replaces the results of a batch, and gets the revision of its commit."""
     for _, run in groupby(changes, lambda change: change.add is None):
         for batch in batched(run, limits.CLIENT_BUNDLE_FILES_MAX, strict=False):
-            is_applied = await _try_commit(client, [(one.path, one.add) for one in batch if one.add], lease)
-            for change in batch:
-                yield change.batched_result if is_applied else await change.apply_alone()
+            revision = await _try_commit(client, [(one.path, one.add) for one in batch if one.add], lease)
+            if revision is None:
+                for change in batch:
+                    yield await change.apply_alone()
+                continue
+            results = [change.batched_result for change in batch]
+            if complete is not None:
+                results = await complete(results, revision)
+            for result in results:
+                yield result
 
 
 async def try_in_batches(
@@ -82,24 +94,25 @@ async def try_in_batches(
     the caller."""
     left: list[int] = []
     for batch in batched(range(len(changes)), limits.CLIENT_BUNDLE_FILES_MAX, strict=False):
-        if not await _try_commit(client, [changes[number] for number in batch], lease):
+        if await _try_commit(client, [changes[number] for number in batch], lease) is None:
             left += batch
     return left
 
 
 async def _try_commit(
     client: TransactionMixin, batch: Sequence[tuple[str, AddChange]], lease: HeldLease | None
-) -> bool:
+) -> StoreRevision | None:
+    """Return the revision of the commit, or None if the changes must be made one by one."""
     if len(batch) < 2:
-        return False
+        return None
     transaction = Transaction()
     try:
         for _, add in batch:
             add(transaction)
-        await client._commit(transaction, lease=lease)
+        committed = await client._commit(transaction, lease=lease)
     except RaftfsError as error:
         if is_batch_rejection(error):
-            return False
+            return None
         add_batch_to_error(error, [path for path, _ in batch])
         raise
-    return True
+    return committed.revision

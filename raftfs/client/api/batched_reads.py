@@ -10,9 +10,12 @@ from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.omissions import FILE_READ_ERRORS
 from raftfs.client.api.transfer import group_by_size
 from raftfs.client.export_pages import TreeEntry, TreePage, decode_page
+from raftfs.client.http.encoding import read_query_params
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
-from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, Unauthorized
+from raftfs.common.revisions import StoreRevision
+from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, RaftfsError, Unauthorized
+from raftfs.models import Entry, EntryList
 
 EXPORT_REJECTIONS: Final = (Unauthorized, Forbidden, InvalidRequest, BadAnswer, *FILE_READ_ERRORS)
 """After these, ordinary reads may still work: an export needs more permissions, and a proxy may reject its long URL."""
@@ -46,6 +49,37 @@ async def export_entries(
                 raise BadAnswer(f"the export of single entries continues at the unexpected path {page.next}")
             yield page
             del group[: len(group) if page.next is None else group.index(page.next)]
+
+
+async def may_read_entries(client: BaseClientMixin, path: str) -> bool:
+    """Return True if ``read_entries`` works at this path, which need not exist."""
+    try:
+        await _request_entries(client, [path], None)
+    except EXPORT_REJECTIONS:
+        return False
+    return True
+
+
+async def read_entries(
+    client: BaseClientMixin, paths: Sequence[str], revision: StoreRevision | None = None
+) -> dict[str, Entry]:
+    """Return the entries of files that were just written, as the response to a single write has them. This is only a
+    shortcut: any of them can be left out, and an error is not raised, because the writes have succeeded."""
+    found: dict[str, Entry] = {}
+    with suppress(RaftfsError):
+        for group in split_for_urls(paths):
+            for entry in await _request_entries(client, group, revision):
+                entry.author = None
+                found[entry.path] = entry
+    return found
+
+
+async def _request_entries(
+    client: BaseClientMixin, paths: Sequence[str], revision: StoreRevision | None
+) -> list[Entry]:
+    query = {**read_query_params("linearizable", None, revision), "paths": "/".join(paths)}
+    page = await client._fetch_json(Request("GET", "/v1/export/entries", query=query), EntryList)
+    return page.entries
 
 
 def plan_reads(sizes: Mapping[str, int]) -> Iterator[list[str]]:

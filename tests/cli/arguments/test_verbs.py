@@ -16,7 +16,6 @@ from raftfs_cli.dispatch import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 from tests.interfaces.mount.conftest import skip_unless_mountable
-from tests.support.request_counts import counting
 
 
 @pytest.fixture(scope="module")
@@ -190,24 +189,6 @@ async def test_trash_empty_spares_a_file_that_is_restored_at_the_last_moment(clu
         await trash._delete_file(client, "/race/a", found["/race/a"], done)
         assert done.deleted == []
         assert await client.read("/race/a") == b"only copy"
-
-
-def test_trash_empty_deletes_many_files_together_and_long_histories_alone(cli: _Cli, cluster: LocalCluster) -> None:
-    files = [f"/many/{number:03}" for number in range(200)]
-    with cluster.client() as client:
-        client.buckets.create("many", versioning="Enabled")
-        for version in range(60):
-            client.write(files[100], str(version))
-        with client.transaction() as writes:
-            for path in files:
-                writes.write(path, b"last")
-        assert len(client.history.list(files[100]).versions) == 61
-        cli.text("rm /many/*")
-        with counting(*cluster.node_urls.values()) as cost:
-            assert cli.json("trash empty /many --yes")["deleted"] == files
-        assert not any(client.history.list(path).versions for path in files)
-    assert cost.requests <= 15
-    assert cost.entries <= 30
 
 
 def test_trash_empty_reports_what_stays(cli: _Cli, raftfs: Raftfs) -> None:

@@ -61,6 +61,31 @@ def test_patterns_take_few_requests(raftfs: Raftfs, fs: Client, cluster: LocalCl
     assert files_below(fs, top) == []
 
 
+def test_json_of_batches_has_the_entries_of_single_writes(
+    raftfs: Raftfs, fs: Client, cluster: LocalCluster, home: Path
+) -> None:
+    def run(*words: str) -> list[dict[str, object]]:
+        with counting(*cluster.node_urls.values()) as cost:
+            done = raftfs(*words, "--json")
+        assert done.code == 0, done.err
+        assert cost.requests <= 20, words
+        assert cost.entries <= 10, words
+        return json.loads(done.out)["entries"]
+
+    def stored(directory: str) -> list[dict[str, object]]:
+        return [fs.stat(f"{directory}/{name}").model_dump(mode="json") for name in _NAMES]
+
+    fs.buckets.create("json-batches", versioning="Enabled")
+    for name in _NAMES:
+        (home / name).write_text(name)
+    [single] = run("put", _NAMES[0], "/json-batches/single/")
+    assert single == fs.stat(f"/json-batches/single/{_NAMES[0]}").model_dump(mode="json")
+    assert run("put", *_NAMES, "/json-batches/a/") == stored("/json-batches/a")
+    assert run("cp", "/json-batches/a/*", "/json-batches/b/") == stored("/json-batches/b")
+    fs.append(f"/json-batches/b/{_NAMES[1]}", b"keeps its file_id")
+    assert run("mv", "/json-batches/b/*", "/json-batches/a/") == stored("/json-batches/a")
+
+
 def test_failed_matches_are_named_and_the_others_are_moved(raftfs: Raftfs, fs: Client, top: str) -> None:
     create(fs, top, "from/a", "from/b", "from/c", "from/d", "to/a/kept", "to/c/kept")
     done = raftfs("mv", f"{top}/from/*", f"{top}/to/")
@@ -129,3 +154,24 @@ def test_restore_of_an_existing_directory_restores_its_trash(raftfs: Raftfs, fs:
     assert (done.code, done.err) == (0, "")
     assert files_below(fs, top) == ["d/a", "d/kept", "d/sub/early", "d/sub/late"]
     assert fs.read(f"{top}/d/a") == b"last"
+
+
+def test_trash_is_emptied_in_batches_except_for_long_histories_and_locked_files(
+    raftfs: Raftfs, fs: Client, cluster: LocalCluster
+) -> None:
+    files = [f"/emptied/{name}" for name in _NAMES]
+    long, held = files[50:52]
+    assert raftfs("mb", "emptied", "--object-lock").code == 0
+    for _ in range(60):
+        fs.write(long, b"old")
+    create(fs, "/emptied", *_NAMES)
+    assert len(fs.history.list(long).versions) == 61
+    assert raftfs("retention", "hold", held).code == raftfs("rm", "/emptied/*").code == 0
+    with counting(*cluster.node_urls.values()) as cost:
+        done = raftfs("trash", "empty", "/emptied", "--yes", "--json")
+    assert done.code != 0
+    outcome = json.loads(done.out)
+    assert outcome["deleted"] == [path for path in files if path != held]
+    assert list(outcome["locked"]) == [path for path in files if fs.history.list(path).versions] == [held]
+    assert cost.requests <= 15
+    assert cost.entries <= 30
