@@ -3,6 +3,7 @@
 import os
 import re
 import statistics
+from contextlib import nullcontext
 from operator import attrgetter
 from typing import Final
 
@@ -25,8 +26,6 @@ def measure(run: Run) -> None:
     costs: dict[tuple[str, str], Cost] = {}
     with running_site(run.directory, _FILES) as site:
         site.start_webdav()
-        if has_fuse:
-            site.start_mount()
         site.meter.calibrate()
         startup_s = _measure_startup_s(site)
         for job in _JOBS:
@@ -55,11 +54,15 @@ def measure(run: Run) -> None:
 
 
 def _select_ways(job: Job, only: str, *, has_fuse: bool) -> list[str]:
-    reference, *others = [way for way in job.ways if has_fuse or not way.startswith("mount")]
+    reference, *others = [way for way in job.ways if has_fuse or not _uses_mount(way)]
     selected = [way for way in others if re.search(only, f"{job.name}: {way}")]
     if selected or re.search(only, f"{job.name}: {reference}"):
         return [reference, *selected]
     return []
+
+
+def _uses_mount(way: str) -> bool:
+    return way.startswith("mount")
 
 
 def _measure_startup_s(site: Site) -> float:
@@ -79,6 +82,7 @@ def _measure_way(site: Site, job: Job, way: str, rounds: int, startup_s: float) 
 def _measure_once(site: Site, job: Job, way: str, startup_s: float) -> Cost:
     work = job.prepare_for.get(way, job.prepare)(site)
     site.commands_run = 0
-    result, cost = site.meter.measure(lambda: job.ways[way](site, work))
+    with site.mounting() if _uses_mount(way) else nullcontext():
+        result, cost = site.meter.measure(lambda: job.ways[way](site, work))
     verify(job.is_correct(site, work, result), "the result is wrong")
     return cost._replace(client_s=max(0.0, cost.client_s - site.commands_run * startup_s))

@@ -115,11 +115,17 @@ class Site:
         )
         processes.wait_for(lambda: self.request_each(WEBDAV_URL, "OPTIONS", ["/"]), "the WebDAV gateway")
 
-    def start_mount(self) -> None:
+    @contextmanager
+    def mounting(self) -> Iterator[None]:
+        """A mount runs only while it is measured, because it follows the changes of all other clients."""
         others = set(machine.with_children(os.getpid()))
-        self.mounted("").mkdir()
-        self._stack.enter_context(mounts.mounted(self.url, self.mounted(""), variables=self._variables))
-        self.meter.client_pids += set(machine.with_children(os.getpid())) - others
+        self.mounted("").mkdir(exist_ok=True)
+        with mounts.mounted(self.url, self.mounted(""), variables=self._variables):
+            self.meter.client_pids += set(machine.with_children(os.getpid())) - others
+            try:
+                yield
+            finally:
+                self.meter.client_pids.clear()
 
     def mounted(self, path: str) -> Path:
         return self._directory / f"mount{path}"
