@@ -1,6 +1,7 @@
-"""The JSON objects of the internal route that empties the trash. The rules of ``raftfs.models`` apply to them, too."""
+"""Emptying the trash: the JSON objects of its internal route, and the selection of the versions that it deletes."""
 
-from typing import Literal
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
 
 from pydantic import Field
 
@@ -34,3 +35,29 @@ class EmptiedFiles(_Response):
     """The result for each file of the request, in order."""
 
     results: list[EmptiedFile]
+
+
+class ListedVersion(NamedTuple):
+    """An entry of a path's history. ``until`` is None if it is current."""
+
+    revision: int
+    until: int | None
+    inode: int | None
+    is_directory: bool
+
+
+def select_deleted_revisions(newest_first: Iterable[ListedVersion], deleted_at: int) -> list[int]:
+    """Return the revisions of a deleted file's versions, oldest first, or none if it was restored or its path is in
+    use again. The versions of a later file that has moved on to another path are left out."""
+    revisions: set[int] = set()
+    later_inodes: set[int | None] = set()
+    for version in newest_first:
+        if version.until is None:
+            return []
+        if version.until > deleted_at:
+            later_inodes.add(version.inode)
+        elif version.inode in later_inodes:
+            return []
+        elif not version.is_directory:
+            revisions.add(version.revision)
+    return sorted(revisions)

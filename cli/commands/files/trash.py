@@ -9,7 +9,6 @@ from typing import Annotated
 import typer
 
 from raftfs import limits
-from raftfs.common.deleted_versions import ListedVersion, select_deleted_revisions
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound, ObjectLocked, PreconditionFailed
@@ -25,6 +24,7 @@ lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.batched_reads import EXPORT_REJECTIONS, export_entries
 lazy from raftfs.client.api.listing import iter_pages
 lazy from raftfs.client.api.transfer import for_each
+lazy from raftfs.models.trash import ListedVersion, select_deleted_revisions
 
 app = typer.Typer(help="List, restore and permanently delete deleted files.")
 

@@ -11,9 +11,9 @@ from typing import Final, Literal, NamedTuple
 from blake3 import blake3
 from msgspec.structs import replace
 
-from raftfs.common.deleted_versions import ListedVersion, select_deleted_revisions
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import RaftfsError
+from raftfs.models.trash import ListedVersion, select_deleted_revisions
 from raftfs.server.service.authorization import require_history_access, require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
