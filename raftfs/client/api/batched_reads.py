@@ -63,8 +63,8 @@ async def may_read_entries(client: BaseClientMixin, path: str) -> bool:
 async def read_entries(
     client: BaseClientMixin, paths: Sequence[str], revision: StoreRevision | None = None
 ) -> dict[str, Entry]:
-    """Return the entries of files that were just written, as the response to a single write has them. This is only a
-    shortcut: any of them can be left out, and an error is not raised, because the writes have succeeded."""
+    """Return the entries of these paths, as the response to a single write has them. This is only a shortcut: any of
+    them can be left out, and the caller's own lookup reports the error."""
     found: dict[str, Entry] = {}
     with suppress(RaftfsError):
         for group in split_for_urls(paths):

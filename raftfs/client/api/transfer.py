@@ -304,12 +304,16 @@ async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[byte
         yield group
 
 
-async def for_each[T](items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
-    """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
+def _check_concurrency(concurrency: int) -> None:
     if not hasattr(concurrency, "__float__"):
         raise wrong_type("concurrency", "int", concurrency)
     if not 1 <= concurrency <= limits.CLIENT_TRANSFERS_AT_ONCE_MAX:
         raise InvalidRequest(f"concurrency must be from 1 to {limits.CLIENT_TRANSFERS_AT_ONCE_MAX}, not {concurrency}")
+
+
+async def for_each[T](items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
+    """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
+    _check_concurrency(concurrency)
     shared: Iterator[T] = iter(items)
 
     async def worker() -> None:
@@ -365,6 +369,13 @@ def split_by_size(files: Sequence[LocalFile]) -> tuple[list[LocalFile], list[Loc
         group = small if size <= limits.INLINE_BYTES_MAX else large
         group.append((local, path, size))
     return small, large
+
+
+def batches_at_once(concurrency: int) -> int:
+    """The default suits slow links. A caller who raises ``concurrency`` for a distant fast one gets more in turn."""
+    _check_concurrency(concurrency)
+    scaled = concurrency * limits.CLIENT_BATCHES_AT_ONCE // limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
+    return min(concurrency, max(limits.CLIENT_BATCHES_AT_ONCE, scaled))
 
 
 def plan_writes(files: Sequence[LocalFile]) -> Iterator[list[LocalFile]]:

@@ -225,7 +225,7 @@ class _RemoteSyncRun:
         concurrency = self._options.concurrency
         await transfer.for_each([name for _, name, _ in large], send, concurrency)
         batches = transfer.plan_writes(small)
-        await transfer.for_each(batches, send_batch, min(concurrency, limits.CLIENT_BATCHES_AT_ONCE))
+        await transfer.for_each(batches, send_batch, transfer.batches_at_once(concurrency))
         await transfer.for_each(unsent, send, concurrency)
         return {name: size for name, size in sizes.items() if entries[name].path not in self._omissions.errors}
 

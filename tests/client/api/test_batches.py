@@ -1,6 +1,7 @@
 """Small files share requests, and a batch is repeated file by file only if it was certainly not applied."""
 
 import os
+import stat
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from raftfs import AsyncClient, Client, errors
 from raftfs.client.api.batched_changes import Change, apply_in_order, file_removal, try_in_batches
 from raftfs.client.copy_and_move import file_change
+from raftfs.client.local.modes import stored_mode
 from tests.support.request_counts import counting
 from tests.support.scripted_server import ScriptedServer, problem
 
@@ -37,6 +39,24 @@ def test_files_of_17_kib_share_requests(blocking: Client, server_url: str, folde
     with counting(server_url) as cost:
         assert blocking.put_tree(tmp_path, folder).files == 70
     assert 0 < cost.requests <= 20
+
+
+@pytest.mark.skipif(os.name == "nt", reason="needs modes")
+def test_private_files_replace_others_in_few_requests_and_widen_no_mode(
+    blocking: Client, server_url: str, folder: str, tmp_path: Path
+) -> None:
+    def upload(mode: int) -> None:
+        for number in range(60):
+            (tmp_path / str(number)).write_text(oct(mode))
+            (tmp_path / str(number)).chmod(mode)
+        blocking.put_tree(tmp_path, folder)
+
+    upload(0o604)
+    with counting(server_url) as cost:
+        upload(0o640)
+    assert 0 < cost.requests <= 10
+    assert {stat.S_IMODE(stored_mode(entry.metadata)) for entry in blocking.list(folder)} == {0o600}
+    assert blocking.read(f"{folder}/59") == b"0o640"
 
 
 def test_sync_of_a_few_changed_files_takes_few_requests(

@@ -196,7 +196,7 @@ class FileTransferMixin(StoreCalls):
                 for name, result in (await self._upload_batch(batch, tally, keep, conditions or {})).items():
                     await on_sent(name, result)
 
-        await transfer.for_each(transfer.plan_writes(files), send, min(concurrency, limits.CLIENT_BATCHES_AT_ONCE))
+        await transfer.for_each(transfer.plan_writes(files), send, transfer.batches_at_once(concurrency))
 
     async def _upload_batch(
         self,
@@ -218,13 +218,19 @@ class FileTransferMixin(StoreCalls):
         async def commit(*, expects_new: bool) -> list[OperationResult]:
             options = {name: conditions.get(name, {}) for name in contents}
             metadata: dict[str, dict[str, str]] = {}
+            restricted = [name for name, (_, status) in contents.items() if modes.is_restricted(status.st_mode)]
+            if expects_new:  # saves looking up the modes of the files that they would replace
+                options |= {name: {"if_absent": True} for name in restricted if not options[name]}
+            replacing = [name for name in restricted if not options[name].get("if_absent")]
+            replaced = await batched_reads.read_entries(self, replacing) if replacing else {}
 
             async def prepare(name: str) -> None:
                 _, status = contents[name]
-                if expects_new and not options[name] and modes.is_restricted(status.st_mode):
-                    options[name] = {"if_absent": True}  # saves looking up the mode of the file that it would replace
-                is_new = options[name].get("if_absent", False)
-                metadata[name] = await self._mode_metadata(name, status.st_mode, is_new) | get_metadata(status)
+                if name in replaced:
+                    mode = modes.metadata_for_upload(status.st_mode, replaced[name].metadata)
+                else:
+                    mode = await self._mode_metadata(name, status.st_mode, options[name].get("if_absent", False))
+                metadata[name] = mode | get_metadata(status)
 
             await transfer.for_each(contents, prepare, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             tx = Transaction()
@@ -295,7 +301,7 @@ class FileTransferMixin(StoreCalls):
         """Durably download those files that batches can carry, and return their sizes. This is only a shortcut: the
         caller downloads the others one by one, which reports their errors. For the arguments, see ``_fetch_files``."""
         saved: dict[str, int] = {}
-        permits = asyncio.Semaphore(limits.CLIENT_BATCHES_AT_ONCE)
+        permits = asyncio.Semaphore(transfer.batches_at_once(concurrency))
 
         async def fetch(batch: list[str]) -> None:
             async with permits:
