@@ -11,35 +11,18 @@ from scripts.debian import render_unit
 from tests.deploy.harness import package
 from tests.deploy.harness.fleet import Fleet, FleetMachine, remove_leftovers
 from tests.docs.conftest import code_blocks
+from tests.support.included_files import read_with_includes
 from tests.support.repository import ROOT
 
 INSTALLATION = "operations/first-cluster.md"
 WITNESS = "operations/witness.md"
 MACHINE_BY_ADDRESS = {"10.0.0.1": "n1", "10.0.0.2": "n2", "10.0.0.3": "n3", "10.0.0.4": "n4", "10.0.0.10": "n1"}
 FIRST_MEMBERS = ("n1", "n2", "n3")
-SHARED_UNIT_SETTINGS = (
-    "After",
-    "RequiresMountsFor",
-    "StartLimitIntervalSec",
-    "Type",
-    "User",
-    "ExecStart",
-    "ExecReload",
-    "TimeoutStartSec",
-    "WatchdogSec",
-    "Restart",
-    "RestartPreventExitStatus",
-    "LimitNOFILE",
-    "OOMScoreAdjust",
-    "UMask",
-    "SystemCallFilter",
-    "SystemCallErrorNumber",
-)
 
 
 def blocks_of(page: str, heading: str) -> list[str]:
     """Return the code blocks between a heading and the next one."""
-    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+    text = read_with_includes(ROOT / "docs" / page)
     section = text.split(f"# {heading}\n")[1]
     section = re.split(r"^##+ ", section, flags=re.MULTILINE)[0]
     return [block.text for block in code_blocks(section)]
@@ -97,7 +80,7 @@ def test_cluster_is_installed_manually_and_exchanges_a_data_node(four_machines, 
     operator.type("n3", "$ systemctl reload raftfs-node")
     assert "cannot use the system call" not in operator.machines["n3"].journal()
 
-    (name_witness,) = blocks_of(WITNESS, "With commands")
+    (name_witness,) = blocks_of(WITNESS, "Set up a witness")
     operator.type("n1", name_witness)
     operator.type("n1", "$ head -c 9000000 /dev/urandom > large\n$ raftfs put large /large")
     start_fourth_node(operator)
@@ -130,8 +113,8 @@ def install_cluster(operator: Operator) -> None:
 def start_fourth_node(operator: Operator) -> None:
     """As docs/operations/members.md says, its configuration lists all members, including itself."""
     node_config, start_node, *_ = blocks_of(INSTALLATION, "Manual installation")
-    member = '{ id = "n4", peer = "10.0.0.4:7411", url = "https://10.0.0.4:7401" },'
-    config = config_for("n4", node_config).replace("members = [", f"members = [{member}")
+    member = '[[members]]\nid = "n4"\npeer = "10.0.0.4:7411"\nurl = "https://10.0.0.4:7401"\n'
+    config = config_for("n4", node_config) + member
     operator.type("n1", "$ raftfs certs issue certs n4 --host 10.0.0.4")
     operator.copy_certificate("n4", "n4")
     operator.write("n4", "/etc/raftfs/node.toml", config)
@@ -147,9 +130,7 @@ def unit_file_of(machine: FleetMachine) -> str:
     return machine.run("systemctl show --property=FragmentPath --value raftfs-node").stdout.strip()
 
 
-def test_documented_unit_runs_the_node_like_the_shipped_one() -> None:
+def test_documented_unit_is_that_of_the_package() -> None:
+    """After a change of the role's template, write the new result to deploy/examples/systemd/raftfs-node.service."""
     _, unit = blocks_of(INSTALLATION, "systemd unit")
-    shipped = render_unit("node").splitlines()
-    for setting in SHARED_UNIT_SETTINGS:
-        first = next(line for line in shipped if line.startswith(f"{setting}="))
-        assert first in unit.splitlines()
+    assert unit == render_unit("node")

@@ -12,6 +12,7 @@ from tests.deploy.harness.managed_cluster import ManagedCluster
 from tests.deploy.machines import NODES
 from tests.deploy.scenario import python_checks
 from tests.docs.conftest import code_blocks
+from tests.support.included_files import read_with_includes
 
 pytestmark = pytest.mark.deep
 
@@ -110,16 +111,18 @@ def test_single_server_runs_with_the_unit_of_the_production_page(fleet, tmp_path
     fleet.boot(["n1"])
     machine = fleet.machines["n1"]
     package.install(machine, first)
-    page = (wheels.ROOT / "docs/getting-started/production.md").read_text(encoding="utf-8")
-    variables, unit = (block.text for block in code_blocks(page) if block.language == "ini")
+    page = read_with_includes(wheels.ROOT / "docs/getting-started/production.md")
+    variables, drop_in = (block.text for block in code_blocks(page) if block.language == "ini")
     (machine.root / "etc/raftfs/serve.env").write_text(variables.replace("SECRET=", "SECRET=0123456789abcdef"))
-    (machine.root / "etc/systemd/system/raftfs.service").write_text(unit)
+    drop_ins = machine.root / "etc/systemd/system/raftfs-node.service.d"
+    drop_ins.mkdir()
+    (drop_ins / "single-server.conf").write_text(drop_in)
     as_root = "raftfs --token @/var/lib/raftfs/store/token"
 
-    machine.run("chmod 600 /etc/raftfs/serve.env && systemctl enable --now raftfs")
+    machine.run("chmod 600 /etc/raftfs/serve.env && systemctl enable --now raftfs-node")
     machine.run(f"{as_root} cluster status && echo kept | {as_root} put - /uploads/kept.txt")
-    machine.run("systemctl reload raftfs && systemctl stop raftfs")
-    assert machine.run("systemctl show --property=Result --value raftfs").stdout == "success\n"
+    machine.run("systemctl reload raftfs-node && systemctl stop raftfs-node")
+    assert machine.run("systemctl show --property=Result --value raftfs-node").stdout == "success\n"
 
     machine.cut_power()
     fleet.boot(["n1"])

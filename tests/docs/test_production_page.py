@@ -17,20 +17,23 @@ from raftfs_cli.terminal import exit_codes
 from tests.docs.conftest import code_blocks
 from tests.support.clusters import WAIT_S_MAX, wait_until
 from tests.support.host_resources import skip_unsupported
+from tests.support.included_files import read_with_includes
 from tests.support.processes import background_process
 from tests.support.repository import ROOT
 
 PAGE = ROOT / "docs" / "getting-started" / "production.md"
+NODE_UNIT = ROOT / "deploy/examples/systemd/raftfs-node.service"
 PROGRAM = str(Path(sys.executable).with_name("raftfs"))
 SECRET = "0123456789abcdef"
+RESTART_BACKOFF = ("RestartSteps", "RestartMaxDelaySec")
+"""The settings that systemd ignores with a warning before version 254."""
 
 
 def read_files(state_directory: Path) -> tuple[str, str]:
-    """Return the page's environment file and unit, with the paths of this installation."""
-    text = PAGE.read_text(encoding="utf-8")
-    text = text.replace("/usr/bin/raftfs", PROGRAM).replace("/var/lib/raftfs", str(state_directory))
-    variables, unit = (block.text for block in code_blocks(text) if block.language == "ini")
-    return variables, unit
+    """Return the page's environment file, and the unit followed by its drop-in, with the paths of this installation."""
+    variables, drop_in = (block.text for block in code_blocks(read_with_includes(PAGE)) if block.language == "ini")
+    unit = NODE_UNIT.read_text(encoding="utf-8") + drop_in
+    return variables, unit.replace("/usr/bin/raftfs", PROGRAM).replace("/var/lib/raftfs", str(state_directory))
 
 
 def parse_assignments(text: str) -> dict[str, str]:
@@ -45,7 +48,9 @@ def test_systemd_accepts_the_unit_without_warnings(tmp_path: Path) -> None:
     file.write_text(unit, encoding="utf-8")
     done = subprocess.run(["systemd-analyze", "verify", file], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert file.name not in done.stderr  # the machine's other units may have warnings of their own
+    # The machine's other units may have warnings of their own.
+    warnings = [line for line in done.stderr.splitlines() if file.name in line]
+    assert [line for line in warnings if not any(setting in line for setting in RESTART_BACKOFF)] == []
 
 
 @pytest.mark.cluster

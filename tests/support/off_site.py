@@ -26,9 +26,9 @@ _SECRET: Final = "offsite-secret"
 _EXAMPLE_URL: Final = "https://s3.example.org"
 
 
-def example(heading: str, containing: str, bucket_url: str | None = None) -> str:
+def example(heading: str, containing: str, bucket_url: str | None = None, page: str = PAGE) -> str:
     """Return a code block of the page. One that names the S3 server needs the ``bucket_url`` of the test's own."""
-    block = manual.example(heading, containing, PAGE)
+    block = manual.example(heading, containing, page)
     if _EXAMPLE_URL in block:
         assert bucket_url is not None
         block = block.replace(_EXAMPLE_URL, bucket_url)

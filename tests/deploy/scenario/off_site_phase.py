@@ -63,7 +63,8 @@ async def copy_off_site(trial: Scenario) -> None:
 
 def _variables(bucket_url: str) -> dict[str, Any]:
     """Return the manual's variable, with what it takes from a vault and from a file."""
-    step = yaml.safe_load(off_site.example("With Ansible", "vault", bucket_url))["raftfs_backup_offsite"]
+    variables = off_site.example("Backup and restore", "vault", bucket_url, page="docs/operations/ansible.md")
+    step = yaml.safe_load(variables)["raftfs_backup_offsite"]
     return {
         "raftfs_backup_offsite": step | {"script": off_site.example(off_site.RESTIC, "restic forget")},
         "vault_restic_password": _PASSWORD,

@@ -183,11 +183,10 @@ class _Upgrade(PhaseRunner):
 
     async def uninstall(self) -> None:
         """The manual's procedure leaves the data, but no process, unit or firewall rule."""
-        section = (DEPLOY.parent / "docs/operations/ansible.md").read_text().split("## Uninstalling")[1]
-        script = section.split("```")[1].removeprefix("sh")
+        script = (DEPLOY / "examples/uninstall.sh").read_text()
         leftovers = "pgrep -u raftfs; find /etc /opt /usr/local/bin -name '*raftfs*'; nft list tables"
         for name in self._hosts:
-            await self._site.run(name, f"set -e{script}test -e {_DATA_DIR}/node.json")
+            await self._site.run(name, f"{script}test -e {_DATA_DIR}/node.json")
             if found := await self._site.run(name, leftovers):
                 raise CheckFailed(f"after the uninstallation, {name} still has {found}")
 

@@ -19,6 +19,7 @@ from raftfs.testing.ports import free_ports
 from tests.common.http.admission_site import SIZES, RecordingApp, Site, until
 from tests.docs.conftest import code_blocks
 from tests.support.clusters import run_cluster
+from tests.support.included_files import read_with_includes
 from tests.support.raw_http import request
 from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
@@ -35,7 +36,7 @@ def boto3_behind_haproxy(folder: Path, scheme: str, server: str, keys: tuple[str
     files = valid_certificate(folder / "ca", "proxy")
     (folder / "proxy.pem").write_bytes(files.cert.read_bytes() + files.key.read_bytes())
     tls = f" ssl crt {folder / 'proxy.pem'}" if scheme == "https" else ""
-    text = next(each.text for each in code_blocks(MANUAL_PAGE.read_text()) if "mode http" in each.text)
+    text = next(each.text for each in code_blocks(read_with_includes(MANUAL_PAGE)) if "mode http" in each.text)
     text = text.replace(":443 ssl crt /etc/ssl/s3.example.org.pem", f"127.0.0.1:{port}{tls}")
     text = text.replace("127.0.0.1:7410", server.removeprefix("http://"))
     (folder / "haproxy.cfg").write_text(f"{text}\n")

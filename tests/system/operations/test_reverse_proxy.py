@@ -26,6 +26,7 @@ from raftfs.testing.ports import free_ports
 from tests.docs.conftest import code_blocks
 from tests.server.dashboard.helpers import row, start_browser
 from tests.support.clusters import wait_until
+from tests.support.included_files import read_with_includes
 from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
 
@@ -50,7 +51,7 @@ def documented_configs(language: str, folder: Path, port: int, server: str, gate
         changes[f"/etc/ssl/{name}.key"] = str(files.key)
         changes[f"{name} {{"] = f"https://{host}:{port} {{\nbind 127.0.0.1\ntls {files.cert} {files.key}"
         changes[name] = host
-    configs = [each.text for each in code_blocks(MANUAL_PAGE.read_text()) if each.language == language]
+    configs = [each.text for each in code_blocks(read_with_includes(MANUAL_PAGE)) if each.language == language]
     for shown, used in changes.items():
         configs = [config.replace(shown, used) for config in configs]
     return configs

@@ -215,6 +215,6 @@ def test_no_restart_exit_codes_are_distinct_and_exclude_generic_failure() -> Non
 
 
 def test_documented_systemd_unit_lists_all_no_restart_exit_codes() -> None:
-    text = (ROOT / "docs" / "operations" / "first-cluster.md").read_text(encoding="utf-8")
+    text = (ROOT / "deploy/examples/systemd/raftfs-node.service").read_text(encoding="utf-8")
     [codes] = re.findall(r"^RestartPreventExitStatus=([\d ]+)$", text, re.M)
     assert sorted(map(int, codes.split())) == sorted(exit_codes.NO_RESTART_CODES)
