@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 
 import raftfs.backup
-from bench import sets
 from docs.references import (
     alerts,
     clients,
@@ -83,8 +82,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "invariants of kept versions": partial(schema.render_invariants, kept_versions),
     "invariants of locked versions": partial(schema.render_invariants, locked_versions),
     "invariants of hidden versions": partial(schema.render_invariants, withheld_versions, forgotten),
-    # The comparison with an earlier release is a check, so its figures are not published.
-    **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES if name != "release"},
+    **{f"{name} results": partial(performance.render_set, name) for name in performance.PUBLISHED_SETS},
     "summary of results": performance.render_summary,
     "lost workloads": performance.render_losses,
     "busiest processes": performance.render_busiest,

@@ -6,6 +6,8 @@ from pathlib import Path
 from bench import chart, results, sets, tables
 
 RESULTS = Path(__file__).parents[1] / "performance"
+PUBLISHED_SETS = tuple(name for name in sets.TIME_SHARES if name not in ("release", "survey"))
+"""The comparison with an earlier release and the survey are tools for finding what to fix."""
 _CHART_TITLE = "S3 throughput (longer is faster; each workload is scaled to its fastest system)"
 _HEADLINE_WORKLOADS = ("`rclone copy`, upload", "`rclone copy`, download", "`mc rm -r`")
 """The table adds the worst workload with and without TLS, and should have at most five rows."""
@@ -43,7 +45,7 @@ def render_summary() -> str:
 def render_losses() -> str:
     """Return a table of all workloads in which a peer was faster in each of several rounds."""
     rows = []
-    for result in _load(sets.TIME_SHARES):
+    for result in _load(PUBLISHED_SETS):
         for peer in result.peers:
             lost = [name for name, row in result.rows.items() if is_conclusive_loss(row, peer)]
             if lost:
@@ -120,7 +122,7 @@ def render_machine() -> str:
 def render_machines_at_scale() -> str:
     """Return the date, machine and other programs of each set that is measured separately."""
     rows = []
-    for result in _load(name for name in sets.TIME_SHARES if name not in sets.DEFAULT):
+    for result in _load(name for name in PUBLISHED_SETS if name not in sets.DEFAULT):
         machine = result.machine
         programs = "; ".join(f"{name} {version}" for name, version in result.versions.items())
         hardware = f"{machine.cores} cores, {machine.cpu}, {machine.memory_gib} GiB"

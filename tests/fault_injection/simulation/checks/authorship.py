@@ -28,7 +28,7 @@ class AuthorshipChecker:
         self._authors: dict[int, c.Author | None] = {}  # by revision
         self._revision = 0
         self._rules: dict[str, list[tuple[LifecycleRule, c.Author]]] = {}  # by path, with their possible authors
-        self._withheld_ends: set[int] = set()  # pruning does not see these references; see docs/design/authorship.md
+        self._withheld_ends: set[int] = set()  # pruning does not see these references; see docs/design/undo.md
 
     def observe(self, reader: Reader, envelope: c.Envelope, result: c.Result) -> None:
         command = envelope.command
