@@ -80,7 +80,8 @@ class Obstore(Library):
         return {"config": config, "client_options": {"allow_http": True}}
 
     def filesystem(self) -> AbstractFileSystem:
-        return obstore.fsspec.FsspecStore("s3", skip_instance_cache=True, **self._options())
+        options = self._options() | {"skip_instance_cache": True}
+        return obstore.fsspec.FsspecStore("s3", **options)
 
     def array_store(self, path: str, *, read_only: bool) -> Store:
         bucket = obstore.store.S3Store(BUCKET, prefix=path, **self._options())

@@ -22,7 +22,7 @@ _PACKAGES: Final = ("pandas", "pyarrow", "zarr", "s3fs", "obstore", "icechunk")
 
 
 def measure(run: Run) -> None:
-    data_sets = [ParquetTable(500, 20), ZarrArray(40, 50, 32), ZarrArray(8, 8, 4000)]
+    data_sets: list[DataSet] = [ParquetTable(500, 20), ZarrArray(40, 50, 32), ZarrArray(8, 8, 4000)]
     compare(run, [one for one in data_sets if re.search(run.options.only, one.name)])
 
 
