@@ -25,12 +25,12 @@ def new_buffer(size: int) -> memoryview:
     """Return a buffer with arbitrary contents. Thread-safe.
 
     New memory takes longer to fault in than to fill. Large buffers therefore use huge pages if available, and the
-    memory for a full chunk is reused once no view of it is left. Such a buffer ends at a page boundary, so a chunk is
-    aligned for direct I/O even if a header precedes it.
+    memory for up to a chunk is reused once no view of it is left. Such a buffer ends at a page boundary, so a full
+    chunk is aligned for direct I/O even if a header precedes it.
     """
     if size < _HUGE_PAGE_BYTES:
         return memoryview(bytearray(size))
-    if not CHUNK_BYTES <= size <= CHUNK_BYTES + _HEADER_BYTES_MAX:
+    if size > CHUNK_BYTES + _HEADER_BYTES_MAX:
         return memoryview(_map_memory(size, huge_from=0))
     try:
         mapping = _idle_mappings.pop()
@@ -50,7 +50,7 @@ def new_bytes_writer(size: int) -> io.BytesIO:
     """Return a file to which exactly ``size`` bytes must be written. Its ``getvalue`` then returns them without a copy,
     which takes half the memory of joining pieces. Uses huge pages if available."""
     writer = io.BytesIO(bytes(size))
-    if sys.platform == "linux" and size >= 2 * _HUGE_PAGE_BYTES:
+    if sys.platform == "linux" and size >= _HUGE_PAGE_BYTES:
         with writer.getbuffer() as view:
             address = ctypes.addressof(ctypes.c_char.from_buffer(view))
         skipped = -address % mmap.PAGESIZE

@@ -1,6 +1,11 @@
 """Chunk buffers are reused, but never while a view of them exists."""
 
+import ctypes
+import re
 import tracemalloc
+from pathlib import Path
+
+import pytest
 
 from raftfs.common.net.buffers import free_idle_buffers, new_buffer, new_bytes_writer
 from raftfs.limits import CHUNK_BYTES
@@ -18,6 +23,13 @@ def test_memory_is_reused_only_after_its_last_slice_is_dropped() -> None:
     assert new_buffer(CHUNK_BYTES)[-4:] == bytes(4)
 
 
+def test_memory_is_reused_for_shorter_chunks() -> None:
+    free_idle_buffers()
+    new_buffer(4_000_000)[-4:] = b"used"
+    buffer = new_buffer(2_500_000)
+    assert (len(buffer), buffer[-4:]) == (2_500_000, b"used")
+
+
 def test_written_bytes_are_returned_without_a_copy() -> None:
     piece = b"0123456789" * 100_000
     tracemalloc.start()
@@ -30,3 +42,12 @@ def test_written_bytes_are_returned_without_a_copy() -> None:
         tracemalloc.stop()
     assert data == piece * 10
     assert peak_bytes < 11 * len(piece)
+
+
+@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="needs Linux with huge pages")
+def test_written_bytes_of_less_than_a_chunk_may_use_huge_pages() -> None:
+    with new_bytes_writer(4_000_000) as writer, writer.getbuffer() as view:
+        middle = ctypes.addressof(ctypes.c_char.from_buffer(view)) + len(view) // 2
+        mappings = re.findall(r"^(\w+)-(\w+) .*?^VmFlags:(.*?)$", Path("/proc/self/smaps").read_text(), re.M | re.S)
+    [flags] = [flags for start, stop, flags in mappings if int(start, 16) <= middle < int(stop, 16)]
+    assert "hg" in flags.split()
