@@ -66,17 +66,22 @@ class DefaultReader(RaftfsFile):
             self._buffered.seek(position)
 
     def read(self, length: int | None = -1) -> bytes:
-        return self._keeping_position(self._file.read, length)
+        length = -1 if length is None or length < 0 else min(int(length), self.size)
+        return self._keeping_position(io.BufferedReader.read, length)
 
     def readline(self, size: int | None = -1) -> bytes:
-        return self._keeping_position(self._file.readline, size)
+        if size is None:
+            size = -1
+        return self._keeping_position(io.BufferedReader.readline, size)
 
-    def _keeping_position(self, read: Callable[[int], bytes], size: int | None) -> bytes:
-        position = self.loc
+    def _keeping_position(self, read: Callable[[io.BufferedReader, int], bytes], size: int) -> bytes:
+        buffered = self._buffered
+        assert buffered is not None
+        position = buffered.tell()  # raises if the file is closed
         try:
-            return read(-1 if size is None or size < 0 else min(int(size), self.size))
+            return read(buffered, size)
         except BaseException:
-            self.loc = position  # a call that fails loses no data
+            buffered.seek(position)  # a call that fails loses no data
             raise
 
     def __iter__(self) -> Iterator[bytes]:

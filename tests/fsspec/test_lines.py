@@ -1,6 +1,10 @@
-"""Reading an open file by lines."""
+"""Reading and writing an open file by lines."""
 
+import cProfile
 import io
+from pathlib import Path
+from types import CodeType
+from typing import IO
 
 import pytest
 
@@ -26,3 +30,31 @@ def test_short_lines_do_not_fetch_a_block_each(fs: RaftfsFileSystem, folder: str
     with fs.open(f"{folder}/f", block_size=10_000) as file:
         assert sum(1 for _ in file) == 10_000
         assert file.cache.hit_count + file.cache.miss_count == 5
+
+
+def test_a_written_line_takes_one_call_of_python_code(fs: RaftfsFileSystem, folder: str) -> None:
+    with fs.open(f"{folder}/f", "wb") as file, cProfile.Profile() as profile:
+        for _ in range(10_000):
+            file.write(b"line\n")
+    assert sum(entry.callcount for entry in profile.getstats() if isinstance(entry.code, CodeType)) < 15_000
+    assert fs.cat_file(f"{folder}/f") == b"line\n" * 10_000
+
+
+@pytest.mark.parametrize("mode", ["wb", "w+b", "ab"])
+def test_short_writes_mix_with_other_calls_as_in_a_local_file(
+    fs: RaftfsFileSystem, folder: str, tmp_path: Path, mode: str
+) -> None:
+    def write(file: IO[bytes]) -> list[object]:
+        results: list[object] = [file.write(b"%d\n" % number) for number in range(10_000)]
+        results += [file.tell(), file.seek(3), file.write(b""), file.write(b"a"), file.write(b"b"), file.tell()]
+        if "+" in mode:
+            results += [file.read(5), file.write(b"c"), file.write(b"d"), file.readline()]
+        results += [file.write(b"e"), file.write(bytearray(b"f")), file.write(b"g"), file.truncate(40_000)]
+        results += [file.seek(0, io.SEEK_END), file.write(b"h"), file.write(b"i"), file.tell()]
+        return results
+
+    with fs.open(f"{folder}/f", mode) as stored, (tmp_path / "f").open(mode, buffering=0) as local:
+        assert write(stored) == write(local)
+    assert fs.cat_file(f"{folder}/f") == (tmp_path / "f").read_bytes()
+    with pytest.raises(ValueError, match="closed"):
+        stored.write(b"late")
