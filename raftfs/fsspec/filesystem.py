@@ -1049,6 +1049,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         selected = check_write_options(kind, {"parents": True} | selected)
         running = RaftfsTransaction.current(self)
         if running is None:
+            if kind == "w" and selected == {"parents": True}:  # it has no condition that is worth a request now
+                return self._client._new_writer(paths.normalize_file_target(path), selected)
             return await self._client._start_writing(path, kind, **selected)
         if kind == "a" and "content_type" in selected:
             raise ValueError("content_type cannot be used with mode 'a' in a transaction: create the file first")

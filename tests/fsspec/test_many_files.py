@@ -1,5 +1,6 @@
 """Calls on many files: their cost, and the errors of single files."""
 
+import os
 import pickle
 from collections.abc import Callable
 from pathlib import Path
@@ -64,6 +65,47 @@ def test_move_does_not_overwrite_a_source_that_has_stayed(fs: RaftfsFileSystem, 
     with pytest.raises(errors.NotADirectory):
         fs.mv([f"{folder}/old", f"{folder}/new"], [f"{folder}/file/below", f"{folder}/old"])
     assert fs.cat_file(f"{folder}/old") == b"old"
+
+
+@pytest.mark.parametrize("size", [0, 1, 20_000, 65_536])
+def test_small_file_takes_one_request_to_write_and_one_to_read_in_any_order(
+    fs: RaftfsFileSystem, raftfs_cluster: LocalCluster, folder: str, size: int
+) -> None:
+    data = os.urandom(size)
+    with counting(*raftfs_cluster.node_urls.values()) as writing, fs.open(f"{folder}/new/f", "wb") as file:
+        file.write(data)
+    with counting(*raftfs_cluster.node_urls.values()) as reading, fs.open(f"{folder}/new/f") as file:
+        for position in (0, 4, size // 2, 0):  # a reader of Parquet goes back from the footer
+            file.seek(position)
+            assert file.read() == data[position:]
+    assert (writing.requests, reading.requests) == (1, 1)
+
+
+@pytest.mark.parametrize("size", [65_545, 150_000, 320 * 1024])
+def test_footer_and_data_of_a_short_file_take_one_more_request(
+    fs: RaftfsFileSystem, raftfs_cluster: LocalCluster, folder: str, size: int
+) -> None:
+    data = os.urandom(size)
+    fs.pipe_file(f"{folder}/f", data)
+    with fs.open(f"{folder}/f") as file, counting(*raftfs_cluster.node_urls.values()) as cost:
+        for position in (size - 8, 4, size // 2):
+            file.seek(position)
+            assert file.read() == data[position:]
+    assert cost.requests == 1
+
+
+def test_written_file_reports_a_condition_when_opened_and_a_directory_when_closed(
+    fs: RaftfsFileSystem, folder: str
+) -> None:
+    fs.pipe_file(f"{folder}/f", b"old")
+    with pytest.raises(errors.AlreadyExists):
+        fs.open(f"{folder}/f", "xb")
+    with pytest.raises(errors.PreconditionFailed):
+        fs.open(f"{folder}/f", "wb", if_match=1)
+    file = fs.open(folder, "wb")
+    with pytest.raises(errors.IsADirectory):
+        file.close()
+    assert fs.cat_file(f"{folder}/f") == b"old"
 
 
 def test_small_file_is_opened_and_read_in_one_request(

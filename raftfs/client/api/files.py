@@ -702,9 +702,15 @@ class FileOperationsMixin(ListingMixin):
         if if_match is not None and (existing is None or existing.revision != int(if_match)):
             found = "does not exist" if existing is None else f"has revision {existing.revision}"
             raise PreconditionFailed(f"{normal} {found}, but revision {if_match} was expected", outcome="not_applied")
-        for_parts = {name: selected[name] for name in selected.keys() & {"ack", "checksum", "lease", "timeout"}}
-        content = BufferedUpload(self._transport, normal, **for_parts)
         if kind == "a":
             size = 0 if existing is None else existing.size
-            return AsyncWriter(content, partial(self.append, normal, **selected), size)
-        return AsyncWriter(content, partial(self.write, normal, **selected))
+            return AsyncWriter(self._new_upload(normal, selected), partial(self.append, normal, **selected), size)
+        return self._new_writer(normal, selected)
+
+    def _new_writer(self, normal: str, options: Mapping[str, Any]) -> AsyncWriter:
+        """Return a file that ``write`` will store with these options. Sends no request."""
+        return AsyncWriter(self._new_upload(normal, options), partial(self.write, normal, **options))
+
+    def _new_upload(self, normal: str, options: Mapping[str, Any]) -> BufferedUpload:
+        for_parts = {name: options[name] for name in options.keys() & {"ack", "checksum", "lease", "timeout"}}
+        return BufferedUpload(self._transport, normal, **for_parts)

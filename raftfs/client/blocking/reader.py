@@ -52,6 +52,7 @@ class BlockingReader(io.RawIOBase):
         self._reader = reader
         # The reader is further if a call was interrupted before it had returned its data.
         self._position = reader.tell()
+        self._content = reader._content_if_complete()  # reading it needs no switch to the event loop's thread
         self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
         self.entry = reader.entry
@@ -93,13 +94,16 @@ class BlockingReader(io.RawIOBase):
 
     def readinto(self, buffer: Buffer) -> int:
         view = memoryview(buffer).cast("B")
-        part = self._run(lambda: self._reader.read_some(len(view)))
+        if self._content is None:
+            part = self._run(lambda: self._reader.read_some(len(view)))
+        else:
+            part = memoryview(self._content)[self.tell() :][: len(view)]
         view[: len(part)] = part
         self._position += len(part)
         return len(part)
 
     def readall(self) -> bytes:
-        data = self._run(lambda: self._reader.read())
+        data = self._run(lambda: self._reader.read()) if self._content is None else self._content[self.tell() :]
         self._position += len(data)
         return data
 
@@ -115,6 +119,7 @@ class BlockingReader(io.RawIOBase):
         if not self.closed:
             # Do not wait, because the garbage collector may call this on any thread.
             self._start(partial(_close_in_turn, self._reader, self._turn))
+            self._content = None
         super().close()
 
 

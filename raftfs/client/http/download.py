@@ -31,6 +31,7 @@ from raftfs.common.net.buffers import new_bytes_writer
 from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.common.paths import StorePath
+from raftfs.common.protocol.headers import LOOKUP
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     BadAnswer,
@@ -288,7 +289,12 @@ async def pin_with_first_bytes(
         if start < end:
             async with enforce_call_timeout(timeout_s):
                 entry, download = await open_download_with_entry(
-                    transport, paths.normalize(path), query, f"bytes={start}-{end - 1}", timeout_s=timeout_s
+                    transport,
+                    paths.normalize(path),
+                    query,
+                    f"bytes={start}-{end - 1}",
+                    is_lookup=start == 0,
+                    timeout_s=timeout_s,
                 )
                 async with aclosing(download):
                     if (download.start, download.stop) != (start, min(end, download.pinned.size)):
@@ -330,14 +336,17 @@ async def open_download_with_entry(
     pending: PendingRequest | None = None,
     *,
     if_range: str | None = None,
+    is_lookup: bool = False,
     timeout_s: float | None = None,
 ) -> tuple[Entry, Download]:
     """Request a file, and return its entry and a download.
     ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending``.
-    ``if_range``: download the whole file unless it has this ETag."""
+    ``if_range``: download the whole file unless it has this ETag. ``is_lookup``: see ``headers.LOOKUP``."""
     headers = {} if byte_range is None else {"Range": byte_range}
     if if_range is not None:
         headers["If-Range"] = if_range
+    if is_lookup:
+        headers[LOOKUP] = "true"
     request = Request(
         "GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending=pending, timeout_s=timeout_s
     )

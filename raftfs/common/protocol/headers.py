@@ -38,11 +38,12 @@ LOOKUP: Final = "Raftfs-Lookup"
 PARENT_INODE: Final = "Raftfs-Parent-Inode"
 NAMES_REVISION: Final = "Raftfs-Names-Revision"
 """Mounts and ``open`` send the first with a HEAD. The response may then have the store's revision even if the path is
-missing, the inode of its parent, and the revision of a directory's last change of names. Not part of the public API."""
+missing, the inode of its parent, and the revision of a directory's last change of names. ``open`` also sends the first
+with its GET of the first bytes, whose ``Range`` is then ignored if the file is empty. Not part of the public API."""
 
 ANCESTORS_REVISION: Final = "Raftfs-Ancestors-Revision"
-"""May be in the response to a HEAD or GET with ``LOOKUP``: no directory above the path has changed its metadata, and
-thus its mode or owner, after this revision."""
+"""May be in the response to a request with ``LOOKUP`` and no range: no directory above the path has changed its
+metadata, and thus its mode or owner, after this revision."""
 
 OBJECT_LOCK_HEADERS: Final = {
     "mode": "Raftfs-Retention-Mode",

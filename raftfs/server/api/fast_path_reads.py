@@ -167,7 +167,7 @@ class FastPathReads:
         files = self._service.files
         if not info.stale:
             request.grants_digest = caller.grants_digest()
-        is_lookup = revision is None and LOOKUP in request.headers
+        is_lookup = revision is None and LOOKUP in request.headers and "Range" not in request.headers
         try:
             if revision is not None:
                 past = VisiblePast(self._service.reader, "get-versions", caller)

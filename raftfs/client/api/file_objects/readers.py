@@ -31,6 +31,8 @@ class AsyncReader(OpenFile):
         self._pinned = pinned
         self._buffer = ReadBuffer(b"\n")
         self._buffer_end = 0  # the offset in the file at which the buffer ends and the download continues
+        self._first_bytes = b""  # from the position at which the file was opened; they are kept for a seek back
+        self._first_offset = 0
         self._download: AsyncGenerator[bytes] | None = None
         self._readahead = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
         self.size = pinned.size
@@ -82,8 +84,13 @@ class AsyncReader(OpenFile):
 
     def _add_received(self, data: bytes) -> None:
         """Take the bytes at the current position that arrived when the file was opened."""
-        self._buffer.append(data)
-        self._buffer_end += len(data)
+        self._first_bytes = data
+        self._first_offset = self._buffer_end
+
+    def _content_if_complete(self) -> bytes | None:
+        """Return the whole file if it arrived when it was opened. Any thread may call this."""
+        data = self._first_bytes
+        return data if self._first_offset == 0 and len(data) == self.size else None
 
     def _hold_version(self) -> None:
         self._holds.add_url_path(self._pinned.target, self._pinned.revision)
@@ -92,7 +99,16 @@ class AsyncReader(OpenFile):
         while self._buffer_end < self.size:
             self._check_open()
             if self._download is None:
+                first_end = self._first_offset + len(self._first_bytes)
+                if self._first_offset <= self._buffer_end < first_end:
+                    skipped = self._buffer_end - self._first_offset
+                    self._buffer_end = first_end
+                    return self._first_bytes[skipped:]
                 self._hold_version()  # this may be another event loop than the one that opened the file
+                is_rest_short = self.size - first_end <= limits.CLIENT_SEEK_BYTES
+                if self._first_bytes and is_rest_short and self._buffer_end > first_end:
+                    await self._extend_first_bytes(first_end)
+                    continue
                 stop = min(self.size, self._buffer_end + max(wanted, self._readahead))
                 self._download = Download(self._transport, self._pinned, self._buffer_end, stop).chunks()
             if piece := await anext(self._download, None):
@@ -102,6 +118,11 @@ class AsyncReader(OpenFile):
             self._download = None
             self._readahead = min(self._readahead * _READAHEAD_GROWTH, self.size)
         return b""
+
+    async def _extend_first_bytes(self, start: int) -> None:
+        """Download the whole rest of a short file, because a reader that skips to a footer comes back for the data."""
+        known = self._first_bytes
+        self._first_bytes = known + await Download(self._transport, self._pinned, start, self.size).read_all()
 
     async def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         """Set the position relative to the start of the file, the current position (``os.SEEK_CUR``) or the end
@@ -134,6 +155,7 @@ class AsyncReader(OpenFile):
     async def close(self) -> None:
         """Close the file, and its connection if one is in use."""
         self.closed = True
+        self._first_bytes = b""
         self._holds.release()
         await self._restart_at(self.tell())
 

@@ -18,7 +18,7 @@ from raftfs.common.http.request import QueryParameters
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol import key_listing
-from raftfs.common.protocol.headers import BUCKET_STAMP, VERSION_SPAN
+from raftfs.common.protocol.headers import BUCKET_STAMP, LOOKUP, VERSION_SPAN
 from raftfs.common.protocol.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.common.protocol.misses import Miss, with_miss
 from raftfs.common.protocol.upload_names import private_owner
@@ -471,7 +471,8 @@ def file_response(opened: OpenFile, request: Request) -> Response:
     if not should_send_content(request.headers, stat):
         return _not_modified_response(headers)
     start, stop, status = 0, stat.size, 200
-    if if_range_matches(request.headers, header_names.etag(stat.revision)):
+    ignores_range = stat.size == 0 and LOOKUP in request.headers
+    if not ignores_range and if_range_matches(request.headers, header_names.etag(stat.revision)):
         try:
             part = parse_range(request.headers.get("Range"), stat.size)
         except errors.RangeNotSatisfiable as error:
