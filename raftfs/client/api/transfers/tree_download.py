@@ -156,7 +156,8 @@ async def download_tree(
             entries |= {paths.relative_to(entry.path, top): entry for entry in page.entries}
             revision = page.revision
             holds.add(top, revision)
-    await target.omit_colliding_names(await target.try_each(entries, target.path_of))
+    local_paths = await target.try_each(entries, target.path_of)
+    await target.omit_colliding_names(local_paths)
     await target.create_top(client, consistency=consistency, at=revision)
     await target.create_directories(entries)
     wanted = [entry for name, entry in entries.items() if not target.is_omitted(name)]
@@ -167,7 +168,7 @@ async def download_tree(
         tally = Tally(report, sum(files.values()), len(files))
         await client._fetch_files(
             files,
-            target.path_for_stored,
+            lambda path: local_paths[paths.relative_to(path, top)],
             tally,
             concurrency,
             revision=revision,
