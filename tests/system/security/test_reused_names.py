@@ -1,5 +1,6 @@
 """No route shows or restores the past of a name to its new owner. A token for the parent has all of it."""
 
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import NamedTuple
@@ -132,6 +133,19 @@ async def test_no_command_reaches_the_earlier_owner(site: Site) -> None:
     for target, body in requests:
         response = await send(site.url, "POST", target, site.parent, body)
         assert response.status < 300, (body, response.body)
+
+
+async def test_emptying_the_trash_leaves_the_versions_of_the_earlier_owner(site: Site) -> None:
+    file = f"{HOME}/f"
+    await site.root.write(file, b"own")
+    await site.root.remove(file)
+    deleted_at = await site.root.revision()
+    body = {"files": [{"path": path, "deleted_at": deleted_at} for path in (file, f"{HOME}/secret-trash")]}
+    response = await send(site.url, "POST", "/v1/forget/trash", site.newcomer, body)
+    assert [one["result"] for one in json.loads(response.body)["results"]] == ["deleted", "skipped"]
+    assert [one.version_id for one in (await site.root.history.list(file)).versions] == [site.version_id]
+    assert len((await site.root.history.list(f"{HOME}/secret-trash")).versions) == 1
+    assert not await site.root.exists(file)
 
 
 async def test_watch_reports_only_that_the_earlier_owner_is_gone(site: Site) -> None:
