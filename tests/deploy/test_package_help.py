@@ -13,6 +13,7 @@ import pytest
 import raftfs
 from scripts.debian import COMPLETIONS, changelog, write_help
 from tests.support.host_resources import skip_unsupported
+from tests.support.repository import ROOT
 
 MARKDOWN = """# Changelog
 
@@ -56,6 +57,11 @@ def test_markdown_is_converted_to_a_debian_changelog() -> None:
         "  * Released 2026-01-02.\n\n"
         " -- raftfs <raftfs@example.org>  Fri, 02 Jan 2026 00:00:00 +0000\n"
     )
+
+
+def test_the_upgrade_steps_are_installed_unchanged(tree: Path) -> None:
+    installed = gzip.decompress((tree / "usr/share/doc/raftfs/CHANGELOG.md.gz").read_bytes())
+    assert installed == (ROOT / "CHANGELOG.md").read_bytes()
 
 
 def test_the_changelog_starts_with_the_current_version(tree: Path) -> None:
