@@ -14,6 +14,7 @@ from raftfs.limits import CHUNK_BYTES
 IDLE_CHUNK_BUFFERS_MAX: Final = 16  # retained by a process for reuse, until its next periodic garbage collection
 
 _HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
+REUSED_BYTES_MIN: Final = _HUGE_PAGE_BYTES  # shorter buffers come from the heap
 _HEADER_BYTES_MAX: Final = 4096  # of a frame that carries a chunk
 # Linux aligns a mapping to huge pages only if its size is a multiple of theirs. Untouched pages use no memory.
 _MAPPING_BYTES: Final = _HUGE_PAGE_BYTES + CHUNK_BYTES
@@ -28,7 +29,7 @@ def new_buffer(size: int) -> memoryview:
     memory for up to a chunk is reused once no view of it is left. Such a buffer ends at a page boundary, so a full
     chunk is aligned for direct I/O even if a header precedes it.
     """
-    if size < _HUGE_PAGE_BYTES:
+    if size < REUSED_BYTES_MIN:
         return memoryview(bytearray(size))
     if size > CHUNK_BYTES + _HEADER_BYTES_MAX:
         return memoryview(_map_memory(size, huge_from=0))

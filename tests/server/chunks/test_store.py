@@ -14,6 +14,7 @@ import pytest
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.net.buffers import free_idle_buffers, new_buffer
 from raftfs.errors import DigestMismatch, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, GarbageCollectionReport, hash_chunk
 from raftfs.server.chunks.store import QUARANTINED_CHUNKS_MAX
@@ -456,6 +457,20 @@ def test_file_of_the_wrong_length_is_not_acknowledged(store: ChunkStore, tmp_pat
         store.sync([staged])
     assert not store.has(DIGEST)
     assert not os.listdir(tmp_path / "chunks" / "tmp")
+
+
+@pytest.mark.parametrize("verify_once", [False, True])
+def test_short_chunk_is_read_into_reused_memory_and_verified(tmp_path: Path, verify_once: bool) -> None:
+    data = os.urandom(4_000_000)
+    digest = hash_chunk(data)
+    store = ChunkStore(tmp_path / "chunks", verify_once=verify_once)
+    for damaged in (b"", data[:-1], data + b"surplus", data[::-1]):
+        chunk_file(tmp_path, digest).write_bytes(damaged)
+        assert store.read_into(digest) is None
+    chunk_file(tmp_path, digest).write_bytes(data)
+    free_idle_buffers()
+    assert store.read_into(digest) == data
+    assert new_buffer(len(data)) == data
 
 
 def test_verify_once_never_returns_surplus_bytes(tmp_path: Path) -> None:
