@@ -3,7 +3,8 @@
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial, reduce
-from itertools import groupby
+from itertools import batched, groupby
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.common import paths
@@ -13,12 +14,23 @@ from raftfs.errors import AlreadyExists, InvalidPath, IsADirectory
 from raftfs_cli.arguments import store_paths
 from raftfs_cli.terminal.omissions import reporting_deferred_errors
 lazy from raftfs.client import AsyncClient
+lazy from raftfs.client.api.batched_changes import try_in_batches
+lazy from raftfs.client.api.batched_reads import read_entries
 lazy from raftfs.client.api.listing import iter_pages
+lazy from raftfs.client.api.transactions import Transaction
 lazy from raftfs.client.api.transfer import for_each
 lazy from raftfs.models import Entry
+lazy from raftfs.models.transactions import RevertOperation
 
-type Deletions = dict[str, StoreRevision]
-"""The revision to restore for each path."""
+
+class Deletion(NamedTuple):
+    """A deleted entry, and the revision at which it can be restored."""
+
+    entry: Entry
+    at: StoreRevision
+
+
+type Deletions = dict[str, Deletion]
 
 
 @dataclass
@@ -38,7 +50,7 @@ async def find_below(client: AsyncClient, directory: str) -> Deletions:
     """Return the last deletion of each path that ``trash list`` shows."""
     found: Deletions = {}
     async for one in await client.trash.list(directory, limit=limits.PAGE_ENTRIES_MAX):
-        found.setdefault(one.path, one.at)
+        found.setdefault(one.path, Deletion(one, one.at))
     return found
 
 
@@ -63,11 +75,11 @@ async def find_matches(client: AsyncClient, word: str) -> Deletions:
     found: Deletions = {}
     async for one in await client.trash.list(top, limit=limits.PAGE_ENTRIES_MAX):
         if is_match(one):
-            found.setdefault(one.path, one.at)
+            found.setdefault(one.path, Deletion(one, one.at))
         elif one.type == "directory" and find_positions(one):
             async for entry in _iter_contents(client, one.path, one.at):
                 if is_match(entry):
-                    found.setdefault(entry.path, one.at)
+                    found.setdefault(entry.path, Deletion(entry, one.at))
     return found
 
 
@@ -83,7 +95,7 @@ async def restore_all(client: AsyncClient, selected: Deletions, done: Restored) 
 
     async def restore_unless_in_use(path: str) -> None:
         try:
-            entry = await client.trash.restore(path, at=selected[path], parents=True)
+            entry = await client.trash.restore(path, at=selected[path].at, parents=True)
         except AlreadyExists, IsADirectory:
             if directories.isdisjoint(paths.ancestors(path)):  # otherwise, it has returned with its directory
                 done.in_use.append(path)
@@ -102,4 +114,24 @@ async def restore_all(client: AsyncClient, selected: Deletions, done: Restored) 
 
         # By level, because a file would create its directory, without the other contents.
         for _, level in groupby(sorted(selected, key=depth), depth):
-            await for_each(level, restore, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
+            left = await _restore_in_batches(client, [selected[path] for path in sorted(level)], done)
+            await for_each(left, restore, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
+
+
+async def _restore_in_batches(client: AsyncClient, deletions: list[Deletion], done: Restored) -> list[str]:
+    """Restore those files that transactions can. Return the other paths, which the caller restores one by one."""
+    left = [one.entry.path for one in deletions if one.entry.type == "directory"]
+    files = [one for one in deletions if one.entry.type == "file"]
+    for batch in batched(files, limits.CLIENT_BUNDLE_FILES_MAX, strict=False):
+        selected = [one.entry.path for one in batch]
+        if await try_in_batches(client, [(one.entry.path, partial(_add_restore, one)) for one in batch]):
+            left += selected
+            continue
+        restored = await read_entries(client, selected)
+        done.entries += [restored.get(one.entry.path, one.entry) for one in batch]
+    return left
+
+
+def _add_restore(deletion: Deletion, transaction: Transaction) -> None:
+    transaction.require(deletion.entry.path, exists=False)  # the operation itself would replace a file
+    transaction.operations.append(RevertOperation(path=deletion.entry.path, revision=deletion.at))

@@ -156,6 +156,22 @@ def test_restore_of_an_existing_directory_restores_its_trash(raftfs: Raftfs, fs:
     assert fs.read(f"{top}/d/a") == b"last"
 
 
+def test_restore_shares_transactions_and_replaces_nothing(
+    raftfs: Raftfs, fs: Client, cluster: LocalCluster, top: str
+) -> None:
+    create(fs, top, *_NAMES)
+    assert raftfs("rm", f"{top}/*").code == 0
+    *free, reused = _NAMES
+    fs.write(f"{top}/{reused}", b"new")
+    with counting(*cluster.node_urls.values()) as cost:
+        done = raftfs("trash", "restore", top, "--json")
+    outcome = json.loads(done.out)
+    assert outcome["entries"] == [fs.stat(f"{top}/{name}").model_dump(mode="json") for name in free]
+    assert outcome["in_use"] == [f"{top}/{reused}"]
+    assert [fs.read(f"{top}/{name}") for name in _NAMES] == [*map(str.encode, free), b"new"]
+    assert cost.entries <= 30  # the batch with the reused path is repeated file by file
+
+
 def test_trash_is_emptied_in_batches_except_for_long_histories_and_locked_files(
     raftfs: Raftfs, fs: Client, cluster: LocalCluster
 ) -> None:
