@@ -218,6 +218,7 @@ FORMAT_8 = msgspec.structs.replace(
     inline_bytes_max=65_535,
 )
 FORMAT_9 = msgspec.structs.replace(FORMAT_8, former_files_searched_max=16, pruned_histories_max=1000)
+FORMAT_11 = msgspec.structs.replace(FORMAT_9, version_id_characters_max=1024)
 
 DELETIONS_BY_KIND_OF_RULE = {
     "/days": [0, 0, 0, 13, 0, 8],
@@ -240,7 +241,7 @@ four versions are due from the start, and each is deleted only once its retentio
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
     released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5, 6: FORMAT_6}
-    released |= {7: FORMAT_7, 8: FORMAT_8, 9: FORMAT_9, 10: FORMAT_9}
+    released |= {7: FORMAT_7, 8: FORMAT_8, 9: FORMAT_9, 10: FORMAT_9, 11: FORMAT_11}
     assert released.keys() >= released_formats().keys()
     assert {version: RULES[version] for version in released} == released
 
@@ -358,3 +359,10 @@ def test_recorded_format_10_log_reproduces_its_hash_and_rows(tmp_path: Path) -> 
     for _ in replay(log_path(10), tmp_path / "state.db"):
         pass
     assert final_state_hash(tmp_path / "state.db") == "41ba2dec7e076ba1b5fab76c45aec9095aa573d12aa5dbd9d4e270ae5fd97a9f"
+
+
+def test_recorded_format_11_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """Release 0.8.0 recorded this log with ``tests/recorders/format_11_log.py``."""
+    for _ in replay(log_path(11), tmp_path / "state.db"):
+        pass
+    assert final_state_hash(tmp_path / "state.db") == "a7113375c0f98374a97568a2a2abf657a6f03bd984c03c3a81ce28cbaf1d5806"

@@ -14,6 +14,7 @@ from raftfs.server.state.commands import (
     BucketPolicy,
     Code,
     Command,
+    Condition,
     Envelope,
     SwitchFormat,
     decode_envelope,
@@ -37,6 +38,7 @@ ADDED_TO_RECORDS = {
         (StandbyMarkerChange, "directories"),
     },
     7: {(AccessPolicy, "denials")},
+    11: {(Condition, "unchanged_since")},
 }
 """The fields that a format added to records other than commands."""
 
