@@ -33,6 +33,7 @@ DEFAULT: Final = (
     "s3",
     "library",
     "programs",
+    "data_sets",
     "etcd",
     "failover",
     "mount",

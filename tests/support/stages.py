@@ -91,6 +91,7 @@ STAGES = {
         "server/state/test_format_stability.py::test_recorded_format_7_log_reproduces_its_hash_and_rows",
         "server/state/test_format_stability.py::test_recorded_format_8_log_reproduces_its_hash_and_rows",
         "server/state/test_format_stability.py::test_recorded_format_9_log_reproduces_its_hash_and_rows",
+        "server/state/test_format_stability.py::test_recorded_format_10_log_reproduces_its_hash_and_rows",
         "server/state/test_lifecycle_candidates.py",
         "server/state/test_machine.py::test_batching_of_commands_does_not_change_the_state",
         "server/state/test_machine.py::test_killed_process_recovers_a_prefix_of_the_log_and_catches_up",
