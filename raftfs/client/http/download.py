@@ -5,6 +5,7 @@ an open file) specify that revision, and a response with a different ETag is rej
 """
 
 import asyncio
+import io
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext, suppress
@@ -29,7 +30,13 @@ from raftfs.common.backoff import Backoff
 from raftfs.common.disk.file_attributes import MODE
 from raftfs.common.net.buffers import new_bytes_writer
 from raftfs.common.net.file_parts import LocalPart, SocketPart
-from raftfs.common.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
+from raftfs.common.outgoing.sessions import (
+    RELAYED_BYTES_MIN,
+    NodeResponse,
+    detach_socket,
+    read_next_body_bytes,
+    response_url,
+)
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import LOOKUP
 from raftfs.common.revisions import StoreRevision
@@ -46,6 +53,7 @@ from raftfs.errors import (
 from raftfs.models import Entry
 lazy from raftfs.client.http.pending_request import PendingRequest
 lazy from raftfs.client.http.read_holds import ReadHolds
+lazy from raftfs.common.outgoing.body_receiver import BodyReceiver
 
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})
@@ -162,9 +170,26 @@ class Download:
         if (data := self._take_if_complete()) is not None:
             return data
         with new_bytes_writer(self.stop - self.start) as result:
-            async for chunk in self.chunks():
-                result.write(chunk)
+            async with aclosing(self.chunks()) as pieces:
+                async for piece in pieces:
+                    result.write(piece)
+                    if self.stop - self._position >= RELAYED_BYTES_MIN:
+                        await self._receive_directly(result)
             return result.getvalue()
+
+    async def _receive_directly(self, result: io.BytesIO) -> None:
+        """Receive the rest of the response without copies, if its connection allows that."""
+        assert self._response is not None
+        with result.getbuffer() as whole, whole[result.tell() :] as rest:
+            receiver = BodyReceiver(rest, self._record_activity)
+            try:
+                if not await receiver.receive(self._response, self._silence_s):
+                    return
+            except TimeoutError:
+                self._silence_s = self._transport.options.attempt_s  # the cluster may only be slow
+        result.seek(receiver.received, io.SEEK_CUR)
+        self._position += receiver.received
+        self._disconnect()
 
     def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
@@ -393,6 +418,8 @@ def _parse_content_range(headers: Mapping[str, str], url: str) -> tuple[int, int
     if match is None:
         raise BadAnswer(f"{url} returned HTTP 206 without a valid Content-Range ({value!r})")
     first, last, size = (int(number) for number in match.groups())
+    if "Content-Length" in headers and responses.parse_int_header(headers, "Content-Length", url) != last + 1 - first:
+        raise BadAnswer(f"{url} returned HTTP 206 with a Content-Length that differs from its Content-Range")
     return first, last + 1, size
 
 

@@ -15,6 +15,7 @@ IDLE_CHUNK_BUFFERS_MAX: Final = 16  # retained by a process for reuse, until its
 
 _HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
 REUSED_BYTES_MIN: Final = _HUGE_PAGE_BYTES  # shorter buffers come from the heap
+_ALWAYS_MAPPED_BYTES_MIN: Final = 32 * 1024 * 1024  # glibc reuses smaller blocks, which is faster than new huge pages
 _HEADER_BYTES_MAX: Final = 4096  # of a frame that carries a chunk
 # Linux aligns a mapping to huge pages only if its size is a multiple of theirs. Untouched pages use no memory.
 _MAPPING_BYTES: Final = _HUGE_PAGE_BYTES + CHUNK_BYTES
@@ -51,7 +52,7 @@ def new_bytes_writer(size: int) -> io.BytesIO:
     """Return a file to which exactly ``size`` bytes must be written. Its ``getvalue`` then returns them without a copy,
     which takes half the memory of joining pieces. Uses huge pages if available."""
     writer = io.BytesIO(bytes(size))
-    if sys.platform == "linux" and size >= _HUGE_PAGE_BYTES:
+    if sys.platform == "linux" and size >= _ALWAYS_MAPPED_BYTES_MIN:
         with writer.getbuffer() as view:
             address = ctypes.addressof(ctypes.c_char.from_buffer(view))
         skipped = -address % mmap.PAGESIZE

@@ -177,14 +177,24 @@ async def read_body(response: NodeResponse, bytes_max: int, too_long: type[Raftf
     return b"".join(pieces)
 
 
-def detach_socket(response: NodeResponse | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
-    """Stop reading a response, and return its buffered bytes and its socket, so that the kernel can splice the rest.
-    Return None if fewer than RELAYED_BYTES_MIN remain, or if TLS or a transfer encoding is in use."""
+def plain_transport_of(response: NodeResponse | None, left_bytes: int) -> asyncio.Transport | None:
+    """Return the transport on which the rest of a response's body arrives as it is. Return None if fewer than
+    RELAYED_BYTES_MIN remain, or if TLS or a transfer encoding is in use."""
     if left_bytes < RELAYED_BYTES_MIN or not isinstance(response, aiohttp.ClientResponse):
         return None
     transport = None if response.connection is None or response.content.exception() else response.connection.transport
     if transport is None or transport.get_extra_info("sslcontext") or "Transfer-Encoding" in response.headers:
         return None
+    return transport
+
+
+def detach_socket(response: NodeResponse | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
+    """Stop reading a response, and return its buffered bytes and its socket, so that the kernel can splice the rest.
+    Return None if it has no plain transport."""
+    transport = plain_transport_of(response, left_bytes)
+    if transport is None:
+        return None
+    assert isinstance(response, aiohttp.ClientResponse)
     arrived = response.content.read_nowait()
     transport.pause_reading()  # only now, because aiohttp resumes reading whenever its buffer is drained
     return arrived, socket_of(transport)

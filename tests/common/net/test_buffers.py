@@ -45,8 +45,8 @@ def test_written_bytes_are_returned_without_a_copy() -> None:
 
 
 @pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="needs Linux with huge pages")
-def test_written_bytes_of_less_than_a_chunk_may_use_huge_pages() -> None:
-    with new_bytes_writer(4_000_000) as writer, writer.getbuffer() as view:
+def test_bytes_of_a_large_file_may_use_huge_pages() -> None:
+    with new_bytes_writer(40_000_000) as writer, writer.getbuffer() as view:
         middle = ctypes.addressof(ctypes.c_char.from_buffer(view)) + len(view) // 2
         mappings = re.findall(r"^(\w+)-(\w+) .*?^VmFlags:(.*?)$", Path("/proc/self/smaps").read_text(), re.M | re.S)
     [flags] = [flags for start, stop, flags in mappings if int(start, 16) <= middle < int(stop, 16)]
