@@ -42,6 +42,13 @@ def scope_for(missing: set[str]) -> Scope:
     return Scope(sorted({*missing, *needed, *_ALWAYS}), prefers_untried=True)
 
 
+def test_one_episode_matches_the_model() -> None:
+    with deploy() as deployment:
+        result = run_episode(deployment, choose_seed(), Scope(sorted(ACTIONS), prefers_untried=True))
+    assert result.difference is None, str(result)
+    assert result.counts.total() >= 20
+
+
 def test_every_action_matches_the_model() -> None:
     """Later episodes concentrate on the actions and variants that have had no effect yet."""
     first_seed = choose_seed()

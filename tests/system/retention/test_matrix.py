@@ -99,7 +99,7 @@ def test_every_deletion_and_protection_is_in_the_matrix():
     assert set().union(*RELYING_READERS.values()) == set(READERS)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("deletion", Deletion, ids=lambda deletion: deletion.name.lower())
 def test_paused_readers_finish_with_the_right_data(tmp_path, deletion):
     deleter = DELETERS[deletion]

@@ -15,7 +15,6 @@ from tests.fault_injection.simulation.checks.retention import never_accepted
 from tests.fault_injection.simulation.planted.retention_faults import RETENTION_BUGS
 from tests.fault_injection.simulation.simulation import RETENTION_SCENARIO
 from tests.fault_injection.simulation.workloads.command_generators import GENERATORS, OPERATION_GENERATORS
-from tests.support.stages import quick_first
 from tests.system.simulation.state_search import StateSearch
 
 SCRIPTS = 600
@@ -57,7 +56,7 @@ def test_cluster_retains_what_is_locked_with_more_seeds(seed: int) -> None:
     Simulation(seed, plant=RETENTION_SCENARIO).run()
 
 
-@pytest.mark.parametrize("name", quick_first(1, RETENTION_BUGS))
+@pytest.mark.parametrize("name", RETENTION_BUGS)
 def test_planted_bug_is_found(tmp_path: Path, name: str) -> None:
     runs = (StateSearch(seed, tmp_path / f"{seed}.db", RETENTION_BUGS[name]).run(SCRIPTS) for seed in range(SEEDS_MAX))
     # A checker's own read can meet the missing version first, and a content that is freed twice violates a constraint.
