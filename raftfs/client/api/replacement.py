@@ -1,7 +1,7 @@
 """``replacing``: stages a directory beside its target, and swaps it in with one transaction.
 
 The stage is inside a *workspace*, because libraries delete and recreate the directory that they write to. Its writer
-holds a lease with the workspace's path. Whoever else gets that lease deletes the workspace, and the commit requires the
+holds a lease with the workspace's path. Another writer that acquires it deletes the workspace. The commit requires the
 original one, so the remainder of a deleted stage is never published.
 """
 
