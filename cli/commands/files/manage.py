@@ -29,7 +29,7 @@ lazy from raftfs.client.http.body import make_body, spool_to_seekable
 lazy from raftfs.models import Entry
 
 type _Result = Entry | str | None
-"""What to print, or None if nothing was changed."""
+"""The entry or path to print, or None if nothing was changed."""
 type _Change = Change[_Result]
 
 SourcesAndTarget = Annotated[
@@ -340,7 +340,10 @@ async def _move_or_copy_matches(
 
 async def _look_up_targets(client: AsyncClient, results: list[_Result], revision: StoreRevision) -> list[_Result]:
     created = [str(path) for path in results]
-    found = await batched_reads.read_entries(client, created, revision)
+    try:
+        found = await batched_reads.read_entries(client, created, revision)
+    except RaftfsError:  # the changes have succeeded, and each single lookup would wait for the same outage
+        return results
     return [found.get(path) or await _entry_or_path(client, path) for path in created]
 
 

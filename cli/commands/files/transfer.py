@@ -182,7 +182,7 @@ class _PutCommand:
     async def _send_in_batches(
         self, client: AsyncClient, uploads: list[targets.PlannedUpload]
     ) -> dict[targets.PlannedUpload, dict[str, Any]]:
-        """Upload the small files, and return their results. --json prints entries, which a batch does not report."""
+        """Upload the small files, and return their results. A batch reports no entries, so --json looks them up."""
         if len(uploads) < 2 or self.options or self.ack != "quorum":
             return {}
         if output.is_json_mode() and not await batched_reads.may_read_entries(client, uploads[0].target):
@@ -201,7 +201,12 @@ class _PutCommand:
         results = {by_target[path]: {"path": path, **result.model_dump()} for path, result in sent.items()}
         if output.is_json_mode():
             entries = await _look_up_sent_files(client, sent)
-            results |= {by_target[entry.path]: entry.model_dump() for entry in entries}
+            results |= {by_target[path]: entry.model_dump() for path, entry in entries.items()}
+            if missing := [path for path in sent if path not in entries]:
+                output.say(
+                    f"raftfs: {plural(len(missing), 'uploaded file')}, such as {missing[0]}, could not be looked up, "
+                    "so only the type, size and revision are reported"
+                )
         return results
 
     async def _send(self, client: AsyncClient, upload: targets.PlannedUpload) -> dict[str, Any]:
@@ -223,16 +228,17 @@ class _PutCommand:
         return entry.model_dump()
 
 
-async def _look_up_sent_files(client: AsyncClient, sent: Mapping[str, OperationResult]) -> list[Entry]:
+async def _look_up_sent_files(client: AsyncClient, sent: Mapping[str, OperationResult]) -> dict[str, Entry]:
     """Return the entries of the uploaded versions. Those uploads have succeeded even if a lookup fails."""
-    current = await batched_reads.read_entries(client, [*sent])
-    entries = []
-    for path, result in sent.items():
-        if path in current and current[path].revision == result.revision:
-            entries.append(current[path])
-            continue
-        with contextlib.suppress(RaftfsError):  # another client may have replaced it
-            entries.append(await client.stat(path, at=StoreRevision(result.revision)))
+    entries = {}
+    with contextlib.suppress(RaftfsError):
+        current = await batched_reads.read_entries(client, [*sent])
+        for path, result in sent.items():
+            if path in current and current[path].revision == result.revision:
+                entries[path] = current[path]
+                continue
+            with contextlib.suppress(*batched_reads.EXPORT_REJECTIONS):  # another client has replaced it
+                entries[path] = await client.stat(path, at=StoreRevision(result.revision))
     return entries
 
 

@@ -1,6 +1,7 @@
 """Restores many entries of the trash: the matches of a pattern, or all that was deleted below a directory."""
 
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial, reduce
 from itertools import batched, groupby
@@ -10,7 +11,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.patterns import GlobMatcher
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import AlreadyExists, InvalidPath, IsADirectory
+from raftfs.errors import AlreadyExists, InvalidPath, IsADirectory, RaftfsError
 from raftfs_cli.arguments import store_paths
 from raftfs_cli.terminal.omissions import reporting_deferred_errors
 lazy from raftfs.client import AsyncClient
@@ -127,7 +128,9 @@ async def _restore_in_batches(client: AsyncClient, deletions: list[Deletion], do
         if await try_in_batches(client, [(one.entry.path, partial(_add_restore, one)) for one in batch]):
             left += selected
             continue
-        restored = await read_entries(client, selected)
+        restored = {}
+        with suppress(RaftfsError):  # the files are restored even if the lookup fails
+            restored = await read_entries(client, selected)
         done.entries += [restored.get(one.entry.path, one.entry) for one in batch]
     return left
 

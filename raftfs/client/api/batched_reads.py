@@ -14,7 +14,7 @@ from raftfs.client.http.encoding import read_query_params
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, RaftfsError, Unauthorized
+from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, Unauthorized
 from raftfs.models import Entry, EntryList
 
 EXPORT_REJECTIONS: Final = (Unauthorized, Forbidden, InvalidRequest, BadAnswer, *FILE_READ_ERRORS)
@@ -64,9 +64,9 @@ async def read_entries(
     client: BaseClientMixin, paths: Sequence[str], revision: StoreRevision | None = None
 ) -> dict[str, Entry]:
     """Return the entries of these paths, as the response to a single write has them. This is only a shortcut: any of
-    them can be left out, and the caller's own lookup reports the error."""
+    them can be left out, and the caller's own lookup reports the error. An outage raises."""
     found: dict[str, Entry] = {}
-    with suppress(RaftfsError):
+    with suppress(*EXPORT_REJECTIONS):
         for group in split_for_urls(paths):
             for entry in await _request_entries(client, group, revision):
                 entry.author = None

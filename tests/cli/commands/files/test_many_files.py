@@ -9,6 +9,7 @@ import pytest
 from raftfs import Client
 from raftfs.testing import LocalCluster
 from tests.cli.conftest import CliResult, Raftfs
+from tests.support.counting_relay import CountingRelay
 from tests.support.request_counts import counting
 
 _NAMES = [f"{number:03}.txt" for number in range(120)]
@@ -84,6 +85,20 @@ def test_json_of_batches_has_the_entries_of_single_writes(
     assert run("cp", "/json-batches/a/*", "/json-batches/b/") == stored("/json-batches/b")
     fs.append(f"/json-batches/b/{_NAMES[1]}", b"keeps its file_id")
     assert run("mv", "/json-batches/b/*", "/json-batches/a/") == stored("/json-batches/a")
+
+
+def test_json_says_that_uploaded_files_could_not_be_looked_up(
+    raftfs: Raftfs, fs: Client, cluster: LocalCluster, home: Path
+) -> None:
+    for name in "ab":
+        (home / name).write_text(name)
+    with CountingRelay(cluster.url) as relay:
+        relay.hold_requests(b"GET /v1/export/entries?paths=%2Fno-lookup%2Fa%2F%2F")
+        done = raftfs("put", "a", "b", "/no-lookup/", "--json", "--endpoint", relay.url, "--timeout", "6")
+    assert done.code == 0
+    assert "2 uploaded files, such as /no-lookup/a, could not be looked up" in done.err
+    reported = {entry["path"]: entry["revision"] for entry in json.loads(done.out)["entries"]}
+    assert reported == {entry.path: entry.revision for entry in fs.list("/no-lookup")}
 
 
 def test_failed_matches_are_named_and_the_others_are_moved(raftfs: Raftfs, fs: Client, top: str) -> None:
