@@ -14,7 +14,7 @@ from raftfs.common.revisions import StoreRevision
 
 @dataclass(frozen=True)
 class Work:
-    """What a job has prepared. ``source`` and ``target`` are paths in the store. ``contents`` are the files that are
+    """The input of a job. ``source`` and ``target`` are paths in the store. ``contents`` are the files that are
     concerned. ``before`` is the revision after which ``author`` has changed them."""
 
     contents: Contents
