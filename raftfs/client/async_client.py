@@ -59,8 +59,9 @@ class AsyncClient(FileTransferMixin, Namespaces):
       ``ca``, ``cert``, ``key``, ``token`` and ``jwt``, and their environment variables are then ignored.
     - ``deadline_s``: the default timeout of a call in seconds, including all retries. A call's ``timeout`` argument
       overrides it. For large or streamed files it is an inactivity timeout: the transfer fails when it has made no
-      progress for this long. Replication between members counts as progress while the call waits for it. If you
-      set neither, and no endpoint has ever responded to this process, a call raises Unavailable after about 3 seconds.
+      progress for this long. It does not run while the call waits for replication between members or, on Linux,
+      while a slow link carries its data. If you set neither timeout, and no endpoint has ever responded to this
+      process, a call raises Unavailable after about 3 seconds.
     - ``attempt_s``: the inactivity timeout of a single attempt in seconds, after which the client retries. A read waits
       for up to two thirds of its remaining time as long as its server responds to health probes. A call with a
       short timeout leaves a stalled server sooner, if there is another one.

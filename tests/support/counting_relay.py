@@ -4,6 +4,7 @@ import contextlib
 import re
 import socket
 import threading
+import time
 from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
@@ -26,9 +27,10 @@ class UploadPut:
 
 class CountingRelay:
     """Relays to the server at ``target``. ``sent_bytes`` counts all client bytes; ``puts`` lists the upload
-    requests."""
+    requests. ``bytes_per_s`` limits what each connection carries to the server."""
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, *, bytes_per_s: int | None = None) -> None:
+        self._bytes_per_s = bytes_per_s
         self._target = address_of(target)
         self._server = socket.create_server(("127.0.0.1", 0))
         # Linux grows socket buffers to tens of MB, and buffered bytes still arrive after a client is killed.
@@ -90,6 +92,8 @@ class CountingRelay:
                 if put is not None:
                     put.sent_bytes += len(data)
                 server.sendall(data)
+                if self._bytes_per_s is not None:
+                    time.sleep(len(data) / self._bytes_per_s)
 
     def _forward(self, server: socket.socket, client: socket.socket) -> None:
         """Copy the server's bytes until either socket closes, then shut down both."""

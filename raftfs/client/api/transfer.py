@@ -24,6 +24,7 @@ from raftfs.client.local import modes, temporary_files
 from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
+from raftfs.common.net import sockets
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     AlreadyExists,
@@ -376,6 +377,11 @@ def batches_at_once(concurrency: int) -> int:
     _check_concurrency(concurrency)
     scaled = concurrency * limits.CLIENT_BATCHES_AT_ONCE // limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
     return min(concurrency, max(limits.CLIENT_BATCHES_AT_ONCE, scaled))
+
+
+def write_batches_at_once(concurrency: int) -> int:
+    """A slow link cannot make them time out if the kernel reports that it is still sending."""
+    return concurrency if sockets.REPORTS_SENDING else batches_at_once(concurrency)
 
 
 def plan_writes(files: Sequence[LocalFile]) -> Iterator[list[LocalFile]]:

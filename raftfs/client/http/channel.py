@@ -27,6 +27,7 @@ from raftfs.client.http.routing.cluster_load import ClusterLoad
 from raftfs.client.http.routing.endpoints import DirectRouter
 from raftfs.client.http.routing.failover import Failover
 from raftfs.client.http.send_watchdog import BodySender
+from raftfs.client.http.socket_watch import SocketWatch
 from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options
 from raftfs.common.contexts import fresh_context
@@ -106,14 +107,21 @@ class Channel:
         self._cleanups: set[asyncio.Task[None]] = set()
 
     async def send_http(
-        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
+        self,
+        endpoint: str,
+        method: str,
+        url: URL,
+        headers: Mapping[str, str],
+        data: bytes | BodySender | None,
+        watch: SocketWatch | None = None,
     ) -> NodeResponse:
         """Send a request, and return once the response headers have arrived. Raises aiohttp.ClientError, OSError."""
         sent_s = asyncio.get_running_loop().time()
+        payload = data if watch is None or data is None else watch.payload(data)
         # Redirects are not followed, so that only the configured servers respond. ``Expect: 100-continue`` would not
         # help, because a frontend answers it before the leader has checked the preconditions.
         response = await self.get_session(long_body=isinstance(data, BodySender)).request(
-            method, url, headers=headers, data=data, allow_redirects=False, ssl=self._tls_context(endpoint)
+            method, url, headers=headers, data=payload, allow_redirects=False, ssl=self._tls_context(endpoint)
         )
         self._pool.record_http_transfer(endpoint, response, sent_s)
         if method == "GET" and url.raw_path.startswith("/v1/files/"):

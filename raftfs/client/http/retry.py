@@ -17,10 +17,12 @@ UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default
 
 
 class CallDeadline:
-    """The deadline of a call: ``total_s`` after its start or, if that is None, ``idle_s`` after its last progress."""
+    """The deadline of a call: ``total_s`` after its start or, if that is None, ``idle_s`` after its last progress.
+    ``is_explicit``: the call has its own timeout, instead of the client's."""
 
-    def __init__(self, *, total_s: float | None, idle_s: float, now_s: float) -> None:
+    def __init__(self, *, total_s: float | None, idle_s: float, now_s: float, is_explicit: bool = False) -> None:
         self.is_fixed = total_s is not None
+        self._is_explicit = is_explicit
         self._idle_s = idle_s
         self.length_s = idle_s if total_s is None else total_s
         self.end_s = now_s + self.length_s
@@ -48,7 +50,13 @@ class CallDeadline:
 
     def extend_for_replication(self, now_s: float) -> None:
         """Extend the deadline, even a fixed one, because the server is transferring chunks between members."""
-        self.end_s = max(self.end_s, now_s + self._idle_s)
+        if not self._is_explicit:
+            self.end_s = max(self.end_s, now_s + self._idle_s)
+
+    def exclude_delivery(self, time_s: float) -> None:
+        """Extend the deadline, even a fixed one, by time in which a slow link was carrying the body."""
+        if not self._is_explicit:
+            self.end_s += time_s
 
     def connection_wait_deadline_s(self, activity_s: float) -> float:
         """Return the time until which to wait for a free connection. A transfer keeps waiting while the busy

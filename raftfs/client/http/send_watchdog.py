@@ -46,6 +46,16 @@ class IdleWatchdog:
         self._awaits_producer = False
         self._reschedule(min(now_s + self._idle_s, self._deadline.end_s))
 
+    def record_delivery(self, at_s: float) -> None:
+        """Record that the kernel was still delivering the body at ``at_s``, in event loop time."""
+        took_s = at_s - max(self._started_s, self.last_progress_s)
+        if took_s <= 0 or self._awaits_producer:
+            return
+        self._deadline.exclude_delivery(took_s)
+        self.last_progress_s = at_s
+        self._limiter.last_activity_s = max(self._limiter.last_activity_s, at_s)
+        self.extend(self._timeout.when() or at_s)
+
     def extend(self, until_s: float) -> None:
         """Postpone the idle timeout to ``until_s``, but not beyond the call's deadline, because the server is alive."""
         if not self._awaits_producer:

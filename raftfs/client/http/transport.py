@@ -47,6 +47,7 @@ from raftfs.client.http.routing.endpoints import (
 from raftfs.client.http.routing.stall_watch import StallWatch
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SessionKeeper
+from raftfs.client.http.socket_watch import SocketWatch
 from raftfs.client.http.stamps import record_stamps
 from raftfs.client.isolation import require_not_blocked
 from raftfs.client.options import DefaultDeadline, check_duration
@@ -268,7 +269,8 @@ class Transport:
             check_duration("timeout", total_s)
         elif not request.is_transfer:
             total_s = self.options.deadline_s
-        return CallDeadline(total_s=total_s, idle_s=self.options.deadline_s, now_s=now_s)
+        is_explicit = request.timeout_s is not None
+        return CallDeadline(total_s=total_s, idle_s=self.options.deadline_s, now_s=now_s, is_explicit=is_explicit)
 
     def _track_first_contact(self, request: Request, now_s: float) -> first_contact.FirstContact | None:
         """Return None if the call must wait for a server until its deadline."""
@@ -415,6 +417,7 @@ class Transport:
             data = sender = BodySender(body, watchdog, start)
             if start and body.size is not None:
                 headers = {**headers, "Content-Length": str(body.size - start)}
+        socket_watch = SocketWatch(idle_s, watchdog.record_delivery) if data else None
         is_queued = limiter.is_exhausted
         await limiter.acquire(deadline)
         if is_queued and request.is_renewal and endpoint != self.channel.failover.url:
@@ -431,8 +434,11 @@ class Transport:
                     with (
                         self._extend_timeout_while_alive(exchange, idle_s, watchdog.extend, watchdog),
                         self._abandon_if_stalled(exchange, idle_s, left_s, watchdog.expire, watchdog),
+                        socket_watch or _NO_WATCH,
                     ):
-                        response = await self.channel.send_http(endpoint, request.method, url, headers, data)
+                        response = await self.channel.send_http(
+                            endpoint, request.method, url, headers, data, socket_watch
+                        )
                 except BaseException:
                     limiter.release()
                     raise
@@ -596,14 +602,14 @@ class Transport:
                 ProbeResult.TRANSFERRING,
                 deadline.end_s,
                 extend,
-                on_transfer=partial(self._count_replication_as_progress, request, deadline),
+                on_transfer=partial(self._count_replication_as_progress, deadline),
                 moved_s=lambda: 0.0 if watchdog is None else watchdog.last_progress_s,
             )
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return _NO_WATCH
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
         reads_file = request.route is ROUTES["files"]
-        on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
+        on_transfer = partial(self._count_replication_as_progress, deadline) if reads_file else None
         end_s = deadline.end_s
         if exchange.direct and needed is ProbeResult.READY and self.channel.router.is_follower(endpoint):
             # A follower passes its probes even while it lacks the entries that a linearizable read waits for.
@@ -611,11 +617,10 @@ class Transport:
             end_s = min(end_s, asyncio.get_running_loop().time() + patience_s)
         return LivenessWatch(self.channel.liveness, endpoint, idle_s, needed, end_s, extend, on_transfer=on_transfer)
 
-    def _count_replication_as_progress(self, request: Request, deadline: CallDeadline) -> None:
+    def _count_replication_as_progress(self, deadline: CallDeadline) -> None:
         """Count chunk transfers between members as progress, for this call and for calls waiting for a connection."""
         now_s = self.limiter("upload").last_activity_s = asyncio.get_running_loop().time()
-        if request.timeout_s is None:
-            deadline.extend_for_replication(now_s)
+        deadline.extend_for_replication(now_s)
 
     @staticmethod
     async def _handle_response[T](exchange: _Exchange[T], response: NodeResponse) -> T:

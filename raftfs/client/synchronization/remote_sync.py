@@ -131,6 +131,7 @@ class _RemoteSyncRun:
         self._target_client, self._target = other, target
         self._options = options
         self._omissions = omissions
+        self._read_permits = asyncio.Semaphore(transfer.batches_at_once(options.concurrency))
         self._source_entries: RemoteEntries = {}  # as of _revision
         self._target_entries: RemoteEntries = {}  # as of _target_revision
         self._revision = StoreRevision(0)
@@ -225,7 +226,7 @@ class _RemoteSyncRun:
         concurrency = self._options.concurrency
         await transfer.for_each([name for _, name, _ in large], send, concurrency)
         batches = transfer.plan_writes(small)
-        await transfer.for_each(batches, send_batch, transfer.batches_at_once(concurrency))
+        await transfer.for_each(batches, send_batch, transfer.write_batches_at_once(concurrency))
         await transfer.for_each(unsent, send, concurrency)
         return {name: size for name, size in sizes.items() if entries[name].path not in self._omissions.errors}
 
@@ -261,7 +262,8 @@ class _RemoteSyncRun:
 
     async def _read_all(self, selected: list[str]) -> list[bytes]:
         query = read_query_params("linearizable", None, self._revision)
-        found = await batched_reads.read_small_files(self._client, selected, query)
+        async with self._read_permits:
+            found = await batched_reads.read_small_files(self._client, selected, query)
 
         async def read(path: str) -> bytes:
             if path in found:

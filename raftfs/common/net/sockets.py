@@ -5,12 +5,15 @@ in ``KeepaliveConnector``, ``MultiplexedPool`` and the peer port for outgoing on
 """
 
 import socket
+import struct
 import sys
 from contextlib import suppress
 from typing import Final, Protocol, runtime_checkable
 
 TCP_KEEPALIVE_S: Final = 10  # between the probes on an idle connection, so that NATs and firewalls do not forget it
+REPORTS_SENDING: Final = sys.platform == "linux"  # whether ``time_since_sending_s`` works
 
+_LAST_SENT_AND_ACKED_MS: Final = struct.Struct("=44xI8xI")  # Linux's struct tcp_info, up to tcpi_last_ack_recv
 _TCP_NOTSENT_LOWAT: Final = 25  # of Linux; a Python that was built for an old C library does not define it
 _TCP_RXT_CONNDROPTIME: Final = 0x80  # macOS and Windows options, in seconds, that Python does not define
 _TCP_MAXRT: Final = 5
@@ -23,6 +26,13 @@ class SupportsSetsockopt(Protocol):
     """A socket, or asyncio's wrapper around one."""
 
     def setsockopt(self, level: int, name: int, value: int | bytes, /) -> None: ...
+
+
+@runtime_checkable
+class SupportsGetsockopt(Protocol):
+    """A socket, or asyncio's wrapper around one."""
+
+    def getsockopt(self, level: int, name: int, length: int, /) -> bytes: ...
 
 
 def enable_keepalive(sock: SupportsSetsockopt) -> None:
@@ -64,3 +74,14 @@ def limit_unsent_bytes(sock: SupportsSetsockopt, bytes_max: int) -> None:
     if sys.platform == "linux":
         with suppress(OSError):  # not a TCP socket
             sock.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, bytes_max)
+
+
+def time_since_sending_s(sock: SupportsGetsockopt) -> float | None:
+    """Return how long ago the kernel was last delivering data, or None if that is unknown. It takes both new data and
+    acknowledgments: a dead peer still gets retransmissions, and a frozen one still acknowledges probes."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # it is being closed
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_SENT_AND_ACKED_MS.size)
+            longest_ms: int = max(_LAST_SENT_AND_ACKED_MS.unpack(info))
+            return longest_ms / 1000
+    return None

@@ -196,7 +196,7 @@ class FileTransferMixin(StoreCalls):
                 for name, result in (await self._upload_batch(batch, tally, keep, conditions or {})).items():
                     await on_sent(name, result)
 
-        await transfer.for_each(transfer.plan_writes(files), send, transfer.batches_at_once(concurrency))
+        await transfer.for_each(transfer.plan_writes(files), send, transfer.write_batches_at_once(concurrency))
 
     async def _upload_batch(
         self,

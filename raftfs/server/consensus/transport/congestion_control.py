@@ -11,10 +11,10 @@ import struct
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final, Protocol, runtime_checkable
+from typing import Final
 
 from raftfs.common.net.frames import Connection
-from raftfs.common.net.sockets import SupportsSetsockopt
+from raftfs.common.net.sockets import SupportsGetsockopt, SupportsSetsockopt
 
 log = logging.getLogger(__name__)
 
@@ -24,11 +24,6 @@ _CAUSES: Final = {
 }
 _MIN_RTT_US: Final = struct.Struct("=148xI")  # Linux's struct tcp_info, up to tcpi_min_rtt
 _DISTANT_ROUND_TRIP_US_MIN: Final = 10_000
-
-
-@runtime_checkable
-class _SupportsGetsockopt(Protocol):
-    def getsockopt(self, level: int, name: int, length: int, /) -> bytes: ...
 
 
 class BbrSelector:
@@ -64,7 +59,7 @@ def _is_distant(connections: Iterable[Connection]) -> bool:
     if sys.platform == "linux":
         for connection in connections:
             sock = None if connection.closed else connection.get_extra_info("socket")
-            if isinstance(sock, _SupportsGetsockopt):
+            if isinstance(sock, SupportsGetsockopt):
                 with suppress(OSError, struct.error):  # it is being closed, or the kernel has no such field
                     info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _MIN_RTT_US.size)
                     round_trips_us += _MIN_RTT_US.unpack(info)
