@@ -4,6 +4,7 @@ import io
 import os
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
+from operator import attrgetter
 from typing import Any
 
 from fsspec.asyn import AsyncFileSystem
@@ -17,6 +18,8 @@ from raftfs.fsspec.files import RaftfsFile, schedule_on_loop
 
 
 class _RawReader(BlockingReader):
+    tell = partial(attrgetter("_position"))  # without Python code, because each ``readline`` calls it
+
     def __init__(self, fs: AsyncFileSystem, reader: AsyncReader, path: str, options: dict[str, Any]) -> None:
         super().__init__(reader, path)
         self._fs = fs
@@ -40,9 +43,10 @@ class _RawReader(BlockingReader):
 class DefaultReader(RaftfsFile):
     """Passes its reads to an ``io.BufferedReader``, instead of to one of fsspec's caches."""
 
-    _buffered: io.BufferedReader | None = None  # None during ``__init__``
+    __slots__ = ("_buffered",)  # see ``RaftfsFile``
 
     def __init__(self, fs: AsyncFileSystem, path: str, **options: Any) -> None:
+        self._buffered: io.BufferedReader | None = None
         super().__init__(fs, path, "rb", cache_type="none", **options)
         assert self._reader is not None
         self._buffered = io.BufferedReader(_RawReader(fs, self._reader, path, self.kwargs), limits.CLIENT_SEEK_BYTES)
@@ -67,22 +71,27 @@ class DefaultReader(RaftfsFile):
 
     def read(self, length: int | None = -1) -> bytes:
         length = -1 if length is None or length < 0 else min(int(length), self.size)
-        return self._keeping_position(io.BufferedReader.read, length)
+        position = self._file.tell()
+        try:
+            return self._file.read(length)
+        except BaseException:
+            self._return_to(position)
+            raise
 
     def readline(self, size: int | None = -1) -> bytes:
-        if size is None:
-            size = -1
-        return self._keeping_position(io.BufferedReader.readline, size)
-
-    def _keeping_position(self, read: Callable[[io.BufferedReader, int], bytes], size: int) -> bytes:
         buffered = self._buffered
         assert buffered is not None
-        position = buffered.tell()  # raises if the file is closed
+        position = buffered.tell()
         try:
-            return read(buffered, size)
+            return buffered.readline(size)
         except BaseException:
-            buffered.seek(position)  # a call that fails loses no data
+            self._return_to(position)
             raise
+
+    def _return_to(self, position: int) -> None:
+        """A call that fails loses no data."""
+        if not self.closed:
+            self._file.seek(position)
 
     def __iter__(self) -> Iterator[bytes]:
         """A loop over lines runs no Python code for each."""

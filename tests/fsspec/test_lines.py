@@ -58,3 +58,13 @@ def test_short_writes_mix_with_other_calls_as_in_a_local_file(
     assert fs.cat_file(f"{folder}/f") == (tmp_path / "f").read_bytes()
     with pytest.raises(ValueError, match="closed"):
         stored.write(b"late")
+
+
+def test_a_read_line_takes_one_call_of_python_code(fs: RaftfsFileSystem, folder: str) -> None:
+    fs.pipe_file(f"{folder}/f", b"line\n" * 10_000)
+    with fs.open(f"{folder}/f") as file, cProfile.Profile() as profile:
+        lines = list(iter(file.readline, b""))
+    assert sum(entry.callcount for entry in profile.getstats() if isinstance(entry.code, CodeType)) < 15_000
+    assert lines == [b"line\n"] * 10_000
+    with pytest.raises(ValueError, match="closed"):
+        file.readline()

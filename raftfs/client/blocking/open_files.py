@@ -5,18 +5,16 @@ collected without ``close``, so that a bug in a program cannot leave a partial f
 """
 
 import io
-from typing import Any, Final, cast
+from typing import Any, cast
 
 from raftfs.client.api.file_objects.open_files import AsyncWriter
 from raftfs.client.api.file_objects.unwinding import OutlivesDroppedWrapper, UnclosedReport, is_silent
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
-from raftfs.client.blocking.upload_stream import UploadStream
+from raftfs.client.blocking.upload_stream import WRITE_BUFFER_BYTES, UploadStream
 from raftfs.client.threads import to_thread
 from raftfs.models import Entry
-
-_WRITTEN_FILE_BUFFER_BYTES: Final = 16 * 1024  # the additional buffer of each blocking file
 
 
 class RawWriter(UploadStream):
@@ -130,7 +128,7 @@ class WritableFile(_AtomicWriteMixin, io.BufferedWriter):
     closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
     def __init__(self, raw: RawWriter, buffering: int = -1) -> None:
-        super().__init__(raw, max(buffering, _WRITTEN_FILE_BUFFER_BYTES))
+        super().__init__(raw, max(buffering, WRITE_BUFFER_BYTES))
         self._stream = raw
 
 
@@ -138,7 +136,7 @@ class ReadWriteFile(_AtomicWriteMixin, io.BufferedRandom):
     """A file opened with "w+b". It is like a ``WritableFile``, but can also read what it has written."""
 
     def __init__(self, raw: RawWriter, buffering: int = -1) -> None:
-        super().__init__(raw, max(buffering, _WRITTEN_FILE_BUFFER_BYTES))
+        super().__init__(raw, max(buffering, WRITE_BUFFER_BYTES))
         self._stream = raw
 
 

@@ -5,13 +5,16 @@ import io
 import os
 from collections.abc import Awaitable, Buffer, Callable, Coroutine, Iterator
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.models import Entry
+
+# A text layer reads past the buffer, so each chunk waits for the event loop's thread. ``tell`` decodes a chunk again.
+_TEXT_CHUNK_BYTES: Final = 64 * 1024
 
 
 class ReadableFile(io.BufferedReader):
@@ -36,6 +39,7 @@ class ReadableTextFile(io.TextIOWrapper):
 
     def __init__(self, file: ReadableFile, mode: FileMode) -> None:
         super().__init__(file, **mode.text_options)
+        self._CHUNK_SIZE = _TEXT_CHUNK_BYTES
         self.mode = mode.name  # type: ignore[misc]
         self.entry: Entry = file.entry
         """The entry of the version that is read."""

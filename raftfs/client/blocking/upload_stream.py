@@ -6,6 +6,7 @@ import operator
 import os
 from collections.abc import Buffer, Callable
 from contextlib import suppress
+from typing import Final
 
 from raftfs import limits
 from raftfs.client.api.file_objects.unwinding import UnwindingDetector, raise_for_discarded
@@ -14,6 +15,8 @@ from raftfs.client.blocking.standard_io import FileMode, find_position, require_
 from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.errors import RaftfsError
+
+WRITE_BUFFER_BYTES: Final = 16 * 1024  # in front of the stream, for short writes
 
 
 class UploadStream(io.RawIOBase):
