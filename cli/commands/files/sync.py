@@ -167,6 +167,8 @@ def sync(
             _report_newer_files(done, update=update, dry_run=dry_run)
         if omissions.errors and done.kept and not output.is_json_mode():
             output.say(f"raftfs: --delete was skipped, so these entries remain in DST: {_join_first_names(done.kept)}")
+    if skipped.entries and dry_run:
+        raise IncompleteTransfer(f"{plural(len(skipped.entries), 'path')} cannot be uploaded; nothing was changed")
     if skipped.entries:
         raise IncompleteTransfer(
             f"{plural(len(skipped.entries), 'path')} could not be uploaded{_incomplete_sync_message_suffix(done)}"

@@ -26,6 +26,14 @@ def photos(home: Path) -> Path:
     return home / "photos"
 
 
+def test_dry_run_that_skips_a_file_does_not_claim_to_have_synced(raftfs: Raftfs, photos: Path, home: Path) -> None:
+    (home / "outside").write_text("secret")
+    (photos / "link").symlink_to(home / "outside")
+    done = raftfs("sync", "--dry-run", "photos", "raftfs:/not-synced")
+    assert done.code != 0
+    assert done.err.endswith("raftfs: 1 path cannot be uploaded; nothing was changed\n")
+
+
 def test_sync_round_trips_a_directory_and_diff_shows_changes(raftfs: Raftfs, photos: Path, home: Path) -> None:
     done = raftfs("sync", "--dry-run", "photos", "raftfs:/there")
     assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two [2].jpg\n")
