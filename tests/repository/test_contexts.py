@@ -23,6 +23,7 @@ END_WITH_THEIR_REQUEST = {
     "liveness.py: self._timer",
     "multiplexing.py: self._timer",
     "pauses.py: self.timer",
+    "socket_watch.py: self._timer",
     "stall_watch.py: self._timer",
     "peer_port.py: self._handshake_tasks",
     "upload_relay.py: self._reading",
