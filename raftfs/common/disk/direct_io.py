@@ -29,9 +29,15 @@ def try_write_direct(fd: int, data: bytes | bytearray | memoryview, offset: int 
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
-        fcntl.fcntl(fd, fcntl.F_SETFL, flags & ~os.O_DIRECT)
         return False
+    finally:
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags)
     return True
+
+
+def may_write_direct(fd: int) -> bool:
+    """Return False if ``try_write_direct`` would fail for this file, whatever the data."""
+    return sys.platform == "linux" and not _is_on_btrfs(fd)
 
 
 def _is_on_btrfs(fd: int) -> bool:

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.common.disk import fsync
+from raftfs.common.disk import fsync, portability
+from raftfs.common.disk.direct_io import try_write_direct
 from raftfs.common.net.buffers import free_idle_buffers, new_buffer
 from raftfs.errors import DigestMismatch, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, GarbageCollectionReport, hash_chunk
@@ -471,6 +472,41 @@ def test_short_chunk_is_read_into_reused_memory_and_verified(tmp_path: Path, ver
     free_idle_buffers()
     assert store.read_into(digest) == data
     assert new_buffer(len(data)) == data
+
+
+def test_verify_once_rereads_into_reused_memory_until_the_file_changes(tmp_path: Path) -> None:
+    data = os.urandom(4_000_000)
+    digest = hash_chunk(data)
+    store = ChunkStore(tmp_path / "chunks", verify_once=True)
+    store.put(digest, data)
+    assert store.read_into(digest) == data
+    assert store.read_into(digest) == data
+    chunk_file(tmp_path, digest).write_bytes(data[1:])
+    assert store.read_into(digest) is None
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+def test_only_the_leader_caches_a_large_chunk_that_is_not_full(tmp_path: Path, is_leader: bool) -> None:
+    with (tmp_path / "probe").open("w+b") as file:
+        is_direct = try_write_direct(file.fileno(), new_buffer(limits.CHUNK_BYTES))
+        if not is_direct or portability.page_cache_flags(file.fileno(), 1, 0) != b"\0":
+            pytest.skip("the file system has no direct I/O")
+    data = os.urandom(3_000_001)
+    digest = hash_chunk(data)
+    store = ChunkStore(tmp_path / "chunks")
+    store.put(digest, data, verified=is_leader)
+    with chunk_file(tmp_path, digest).open("rb") as file:
+        cached = portability.page_cache_flags(file.fileno(), len(data), 0)
+    assert (sum(cached) > len(cached) / 2) == is_leader
+    assert store.get(digest) == data
+
+
+@pytest.mark.parametrize("length", [2**20 + 1, 2**21, 4_000_000, limits.CHUNK_BYTES - 1])
+def test_large_chunks_are_stored_from_any_address(store: ChunkStore, length: int) -> None:
+    buffers = [memoryview(os.urandom(length + 1))[1:] for _ in range(3)]
+    chunks = {hash_chunk(data): data for data in buffers}
+    store.put_many(chunks)
+    assert {digest: store.get(digest) for digest in chunks} == chunks
 
 
 def test_verify_once_never_returns_surplus_bytes(tmp_path: Path) -> None:

@@ -40,9 +40,9 @@ async def test_first_chunk_is_read_into_reused_memory(tmp_path):
     chunks = LocalChunks(tmp_path)
     parts = deque([PieceRange(ContentPiece(0, len(data), digest, None), 0, len(data))])
     free_idle_buffers()
-    async with aclosing(PieceReader(parts, chunks, DownloadMemoryLimits(), lambda: None)) as reader:
-        async with aclosing(reader.iter_for_client(zero_copy=True)) as pieces:
-            first = await anext(pieces)
+    reader = PieceReader(parts, chunks, DownloadMemoryLimits(), lambda: None)
+    async with aclosing(reader), aclosing(reader.iter_for_client(zero_copy=True)) as pieces:
+        first = await anext(pieces)
     await chunks.close()
     assert first
     assert data.startswith(first)
