@@ -18,11 +18,12 @@ StorePath: TypeAlias = str | PurePosixPath
 
 _ANY_ARGUMENT: Final = "a raftfs path"  # how a TypeError refers to a path, unless the caller names its argument
 ROOT = "/"
-_SIMPLE_PATH: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
+_SIMPLE_PATH: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._=-]*)+")
 
 
 def is_simple(path: str, bytes_max: int = COMPONENT_BYTES_MAX) -> bool:
-    """Return True if ``path`` is normalized, short and needs no URL escaping. This quick check covers most paths."""
+    """Return True if ``path`` is normalized, short and needs no URL escaping other than for ``=``, which names the
+    partitions of data sets. This quick check covers most paths."""
     return len(path) <= bytes_max and _SIMPLE_PATH.fullmatch(path) is not None
 
 

@@ -45,7 +45,7 @@ def directory_url_path(path: StorePath) -> str:
 
 def quote_path(path: StorePath) -> str:
     if isinstance(path, str) and paths.is_simple(path):
-        return path
+        return path.replace("=", "%3D")
     return quote(paths.normalize(path), safe="/")
 
 
