@@ -46,6 +46,9 @@ def mostly_plain_entries(seed: int, count: int) -> list[CommittedEntry]:
         if rng.random() < 0.04:
             others = [c.Remove("/plain/new", recursive=True), c.Prune(), c.SetQuota("/quota", rng.choice([None, 2]))]
             return rng.choice([*others, c.Rename(path, "/plain/0", replace=True), c.Remove(directory, "file")])
+        if rng.random() < 0.1:
+            made = rng.choice([path, directory, f"{path}/below", "/plain/new"])
+            return c.MakeDirectory(made, parents=rng.random() < 0.5, exist_ok=rng.random() < 0.5)
         if rng.random() < 0.4:
             key = c.KeyDeletion(rng.choice([path, path, f"{path}/below"]))
             return rng.choice([c.Remove(path, "file"), c.DeleteKeys([key])])
@@ -144,6 +147,19 @@ def test_deferred_entries_reach_no_file_and_no_reader_before_their_commit(driver
 
     applier.commit_deferred()
     assert (applier.applied_index, driver.read("/3")) == (4, bytes(600))
+
+
+def test_directory_is_deferred_unless_it_is_a_bucket(driver: Driver) -> None:
+    driver.do(c.MakeDirectory("/bucket"))
+    applier = StateApplier(driver.machine)
+    tokens_version = driver.machine.tokens_version
+    assert defer(applier, CommittedEntry(2, 1, [c.encode(c.Envelope(c.MakeDirectory("/other"), 1))])) is None
+    (result,) = defer(applier, CommittedEntry(2, 1, [c.encode(c.Envelope(c.MakeDirectory("/bucket/d"), 1))]))
+    assert (result.code, driver.list_paths("/bucket")) == (Code.CREATED, [])
+
+    applier.commit_deferred()
+    assert driver.list_paths("/bucket") == ["/bucket/d"]
+    assert driver.machine.tokens_version == tokens_version
 
 
 def test_entries_that_need_the_disk_or_are_no_plain_writes_are_not_deferred(driver: Driver) -> None:

@@ -166,7 +166,8 @@ class WriteRoutes(RouteGroup):
             raise InvalidRequest("If-Match is not supported when creating a directory")
         command = MakeDirectory(normalize(request.path), request.query.get("parents"), exist_ok=not if_absent)
         try:
-            return entry_response(_without_unreadable_metadata(await self.service.proposer.write(command, write)))
+            result = await self.service.proposer.write(command, write, is_deferrable=True)
+            return entry_response(_without_unreadable_metadata(result))
         except errors.AlreadyExists as error:
             if not if_absent:
                 raise

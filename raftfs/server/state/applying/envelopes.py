@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from raftfs.common.buckets import bucket_of
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Envelope, decode_envelope
 from raftfs.server.state.keys.deletion import is_light_deletion
@@ -21,7 +22,8 @@ def _try_decode_envelope(command: bytes) -> Envelope | None:
 
 
 def is_plain_write(envelope: Envelope | None) -> bool:
-    """Return True for an ordinary write of inline data or one chunk, and for the deletion of a file."""
+    """Return True for an ordinary write of inline data or one chunk, the deletion of a file, and the creation of a
+    directory within a bucket."""
     if envelope is None or envelope.clock_step is not None:
         return False
     command = envelope.command
@@ -29,6 +31,8 @@ def is_plain_write(envelope: Envelope | None) -> bool:
         return command.file.imported is None
     if type(command) is c.CommitFile:
         return command.data is not None and command.imported is None
+    if type(command) is c.MakeDirectory:
+        return bucket_of(command.path) is not None
     if type(command) is c.DeleteKeys:
         return is_light_deletion(command)
     return type(command) is c.Remove and command.kind == "file"

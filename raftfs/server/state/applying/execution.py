@@ -52,7 +52,7 @@ class CommandExecutor:
             self._parts.rows.flush()
             self._parts.tree.directory_times.flush()
             self._parts.subtree_changes.flush()
-            if not isinstance(command, (c.CommitChunk, c.UploadChunk)):  # frequent, and they change no token
+            if _may_change_tokens(command):
                 self._parts.tokens.reset_cache()
                 self._parts.share_endings.reset_cache()
                 self.counters.tokens += 1
@@ -135,6 +135,13 @@ class CommandExecutor:
         if self.count_written_rows() != written:
             raise RuntimeError(f"a rejected command modified the state database: {rejection}")
         return Result(rejection.code, self._meta.revision, upload=rejection.upload, detail=rejection.detail)
+
+
+def _may_change_tokens(command: c.Command) -> bool:
+    """Return False for the frequent commands that certainly change no token or share."""
+    if isinstance(command, c.MakeDirectory):
+        return is_bucket_path(command.path)
+    return not isinstance(command, (c.CommitChunk, c.UploadChunk))
 
 
 def buffered_command_paths(envelopes: Sequence[Envelope | None]) -> Iterator[str]:
