@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from raftfs.server.state.commands import Author, Envelope, Transaction
 from raftfs.server.state.queries.events import Change
+from raftfs.server.state.queries.path_history import UnchangedHistory
 from raftfs.server.state.queries.version_lookup import FoundVersion
 from raftfs.server.state.tables.authorship import LIFECYCLE
 
@@ -22,6 +23,8 @@ class Progress(Struct):
     empty_directories: set[str] = field(default_factory=set)
     """The paths from which the current step has moved or removed a directory without files."""
     finished_steps: int = 0
+    forgotten_end: int = 0
+    """The last revision at which the command has removed a file and forgotten its version, so that nothing is kept."""
 
     # The work that the format's rules bound.
     copied_entries: int = 0
@@ -54,6 +57,7 @@ class Progress(Struct):
 class VersionSearch(Struct, frozen=True):
     """The result of looking up the versions of a path by their ``ids``, and the ``searched_rows`` that it counted."""
 
+    history: UnchangedHistory
     ids: list[str]
     found: dict[str, FoundVersion]
     searched_rows: int

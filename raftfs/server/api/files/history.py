@@ -191,7 +191,7 @@ class HistoryRoutes(RouteGroup):
         proposer = self.service.proposer
         proposer.require_write_can_be_acked(write)
         self.service.access.authorize(command)
-        confined = await confine_to_present_bucket(command, write, proposer, self.service.list_thread)
+        (confined,) = await confine_to_present_bucket([command], write, proposer, self.service.list_thread)
         gaps = await self.service.list_thread.call_repeatable(
             lambda reader: reader.run_query(find_history_gaps, confined)
         )

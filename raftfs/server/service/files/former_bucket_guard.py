@@ -6,17 +6,18 @@ by their IDs, and make the newest one current when the last of the bucket's own 
 
 import asyncio
 import sqlite3
+from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftfs.common.buckets import MalformedSetting
+from raftfs.common.buckets import MalformedSetting, bucket_of
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.paths import ROOT
 from raftfs.errors import AlreadyExists, Forbidden, NotFound
-from raftfs.server.service.caller import NODE, Caller, context_of, current_caller
+from raftfs.server.service.caller import NODE, context_of, current_caller
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.service.visible_past import VisiblePast
@@ -40,40 +41,42 @@ class _Confinement(NamedTuple):
 
 
 async def confine_to_present_bucket(
-    command: Forget, write: WriteOptions, proposer: Proposer, thread: ListThread
-) -> Forget:
-    """Return the command to propose in place of an authorized one. Raises Forbidden."""
-    command = await _confine_version_ids(command, write, proposer, thread)
+    commands: Sequence[Forget], write: WriteOptions, proposer: Proposer, thread: ListThread
+) -> list[Forget]:
+    """Return the commands to propose in place of authorized ones. Raises Forbidden."""
+    confined = await _confine_version_ids(commands, write, proposer, thread)
     caller = current_caller()
     if caller.has_role("delete-versions", ROOT):
-        return command
+        return confined
     if proposer.caught_up_term is None:
         await proposer.read_barrier_as_leader(write)
-    return await thread.call_repeatable(partial(_confine_to_visible_past, command, caller))
+
+    def confine(reader: Reader) -> list[Forget]:
+        with reader.transaction():
+            past = VisiblePast(reader, "delete-versions", caller)
+            return [reader.run_query(_confine_to_visible_past, past, command) for command in confined]
+
+    return await thread.call_repeatable(confine)
 
 
-def _confine_to_visible_past(command: Forget, caller: Caller, reader: Reader) -> Forget:
-    def confine(db: ReadConnection) -> Forget:
-        past = VisiblePast(reader, "delete-versions", caller)
-        found = {}
-        if command.version_ids:
-            try:
-                found = find_versions(db, db.newest_revision(), command.path, command.version_ids, db.rules())
-            except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
-                return command
-        own = {version_id: one for version_id, one in found.items() if past.includes_entry(command.path, one.entry)}
-        revisions = set(command.revisions)
-        if revisions:
-            revisions -= _find_hidden_revisions(db, past, command.path)
-        deleted = revisions.union(*(one.revisions for one in own.values()))
-        _require_hidden_version_stays(db, past, command, deleted)
-        hidden_ids = found.keys() - own.keys()
-        version_ids = [one for one in command.version_ids if one not in hidden_ids]
-        # No entry has the revision 0.
-        kept = [one if one in revisions else 0 for one in command.revisions]
-        return replace(command, version_ids=version_ids, revisions=kept or ([] if version_ids else [0]))
-
-    return reader.run_query(confine)
+def _confine_to_visible_past(db: ReadConnection, past: VisiblePast, command: Forget) -> Forget:
+    found = {}
+    if command.version_ids:
+        try:
+            found = find_versions(db, db.newest_revision(), command.path, command.version_ids, db.rules())
+        except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
+            return command
+    own = {version_id: one for version_id, one in found.items() if past.includes_entry(command.path, one.entry)}
+    revisions = set(command.revisions)
+    if revisions:
+        revisions -= _find_hidden_revisions(db, past, command.path)
+    deleted = revisions.union(*(one.revisions for one in own.values()))
+    _require_hidden_version_stays(db, past, command, deleted)
+    hidden_ids = found.keys() - own.keys()
+    version_ids = [one for one in command.version_ids if one not in hidden_ids]
+    # No entry has the revision 0.
+    kept = [one if one in revisions else 0 for one in command.revisions]
+    return replace(command, version_ids=version_ids, revisions=kept or ([] if version_ids else [0]))
 
 
 def _find_hidden_revisions(db: ReadConnection, past: VisiblePast, path: str) -> set[int]:
@@ -107,25 +110,29 @@ def _require_hidden_version_stays(db: ReadConnection, past: VisiblePast, command
     )
 
 
-async def _confine_version_ids(command: Forget, write: WriteOptions, proposer: Proposer, thread: ListThread) -> Forget:
-    if not command.version_ids or command.as_replicator:
-        return command
+async def _confine_version_ids(
+    commands: Sequence[Forget], write: WriteOptions, proposer: Proposer, thread: ListThread
+) -> list[Forget]:
+    if not any(map(_needs_confinement, commands)):
+        return [*commands]
     if proposer.caught_up_term is None:
         await proposer.read_barrier_as_leader(write)
-    try:
-        version_ids, boundary = await thread.call_repeatable(
-            lambda reader: reader.run_query(_find_confinement, command)
-        )
-    except MalformedSetting, HistoryTooLong:  # the state machine rejects the command for the same reason
-        return command
-    if boundary is not None:
-        insertion = Transaction([], [boundary], version_ids=[f"{BOUNDARY_ID_PREFIX}{boundary.position}"])
-        proposal = proposer.propose(insertion, timeout_s=write.timeout_s, is_restore=True)
-        with suppress(AlreadyExists):  # from a concurrent deletion
-            await asyncio.create_task(proposal, context=context_of(NODE))  # the caller may not import
-    if not (version_ids or command.revisions):
-        return replace(command, version_ids=[], revisions=[0])  # a command must name something, and no entry has 0
-    return replace(command, version_ids=version_ids)
+    confinements = await thread.call_repeatable(lambda reader: reader.run_query(_find_confinements, commands))
+    confined = []
+    for command, (version_ids, boundary) in zip(commands, confinements, strict=True):
+        if boundary is not None:
+            insertion = Transaction([], [boundary], version_ids=[f"{BOUNDARY_ID_PREFIX}{boundary.position}"])
+            proposal = proposer.propose(insertion, timeout_s=write.timeout_s, is_restore=True)
+            with suppress(AlreadyExists):  # from a concurrent deletion
+                await asyncio.create_task(proposal, context=context_of(NODE))  # the caller may not import
+        # A command must name something, and no entry has the revision 0.
+        has_lost_all = command.version_ids and not (version_ids or command.revisions)
+        confined.append(replace(command, version_ids=version_ids, revisions=[0] if has_lost_all else command.revisions))
+    return confined
+
+
+def _needs_confinement(command: Forget) -> bool:
+    return bool(command.version_ids) and not command.as_replicator
 
 
 async def require_source_in_present_bucket(
@@ -161,23 +168,38 @@ def _is_of_former_bucket(db: sqlite3.Connection, source: CopySource) -> bool:
     return any(one.entry in former for one in found.values())
 
 
-def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
+def _find_confinements(db: ReadConnection, commands: Sequence[Forget]) -> list[_Confinement]:
+    history = PathHistory(db, db.newest_revision())
+
+    @cache
+    def former_in(bucket: str | None) -> FormerBucketEntries:
+        inside = f"{bucket or ''}/"
+        return FormerBucketEntries(db, inside, load_versioning(db, inside))
+
+    def find(command: Forget) -> _Confinement:
+        if _needs_confinement(command):
+            with suppress(MalformedSetting, HistoryTooLong):  # the state machine rejects it for the same reason
+                return _find_confinement(db, history, former_in(bucket_of(command.path)), command)
+        return _Confinement(command.version_ids)
+
+    return [find(command) for command in commands]
+
+
+def _find_confinement(
+    db: ReadConnection, history: PathHistory, former: FormerBucketEntries, command: Forget
+) -> _Confinement:
     path = command.path
-    meta = load_meta(db)
-    versioning = load_versioning(db, path)
-    history = PathHistory(db, meta.revision)
-    former = FormerBucketEntries(db, path, versioning)
     older = history.iter_for_read(path, former.last_revision + 1)
     newest = next((one for one in older if is_file_or_delete_marker(one) and one in former), None)
     if newest is None:
         return _Confinement(command.version_ids)
-    found = find_versions(db, meta.revision, path, command.version_ids, meta.rules)
+    found = find_versions(db, db.newest_revision(), path, command.version_ids, db.rules())
     own_ids = [version_id for version_id, one in found.items() if one.entry not in former]
     if not own_ids or not isinstance(newest, VersionSpan):
         return _Confinement(own_ids)
     assert newest.until is not None, "it has ended"
     assert newest.ended_ms is not None
-    if newest in ReplacedNulls(db, history, path, versioning):  # the state machine never reinstates it
+    if newest in ReplacedNulls(db, history, path, load_versioning(db, path)):  # the state machine never reinstates it
         return _Confinement(own_ids)
     if _has_direct_successor(history, path, newest.until):  # no position is free, and no rename came in between
         return _Confinement(own_ids)

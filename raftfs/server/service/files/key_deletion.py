@@ -19,6 +19,7 @@ from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import DeleteKeys, Forget, KeyDeletion, Result
 from raftfs.server.state.keys.deletion import group_versions, names_file_version
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.connection import ReadConnection
 
 DELETED_VERSIONED_KEYS_MAX: Final = 125  # per command; each takes about ten times as long as a key without versions
 
@@ -97,23 +98,38 @@ class KeyDeletions:
 
     async def _with_histories(self, keys: Sequence[KeyDeletion], write: WriteOptions) -> list[KeyDeletion]:
         """Prepare the deletions of versions as for a ``Forget``. Omit the last keys if their gaps would not fit."""
-        prepared = list[KeyDeletion]()
-        gaps = 0
-        for group in group_versions(keys):
-            ready = await self._with_history(group, write) if names_file_version(group[0]) else group
-            prepared += ready
-            gaps += len(ready[0].gaps)
-            if gaps >= limits.HISTORY_GAPS_MAX:
-                break
-        return prepared
-
-    async def _with_history(self, versions: list[KeyDeletion], write: WriteOptions) -> list[KeyDeletion]:
-        requested = Forget(versions[0].path, [], version_ids=[key.version_id for key in versions if key.version_id])
+        groups = [*group_versions(keys)]
+        requested = [_forget_command(group) for group in groups if names_file_version(group[0])]
+        if not requested:
+            return [*keys]
         confined = await confine_to_present_bucket(requested, write, self._proposer, self._thread)
-        own_ids = set(confined.version_ids)
-        first, *others = [key if key.version_id in own_ids else replace(key, version_id="") for key in versions]
-        gaps = await self._thread.call_repeatable(lambda reader: reader.run_query(find_history_gaps, confined))
-        return [replace(first, gaps=gaps), *others]
+        return await self._thread.call_repeatable(lambda reader: reader.run_query(_prepare_keys, groups, confined))
+
+
+def _forget_command(versions: Sequence[KeyDeletion]) -> Forget:
+    return Forget(versions[0].path, [], version_ids=[key.version_id for key in versions if key.version_id])
+
+
+def _prepare_keys(
+    db: ReadConnection, groups: Sequence[list[KeyDeletion]], confined: Sequence[Forget]
+) -> list[KeyDeletion]:
+    """``confined`` has a command for each group of versions."""
+    commands = iter(confined)
+    prepared = list[KeyDeletion]()
+    gaps_left = limits.HISTORY_GAPS_MAX
+    for group in groups:
+        if not names_file_version(group[0]):
+            prepared += group
+            continue
+        command = next(commands)
+        own_ids = set(command.version_ids)
+        first, *others = [key if key.version_id in own_ids else replace(key, version_id="") for key in group]
+        gaps = find_history_gaps(db, command)
+        prepared += [replace(first, gaps=gaps), *others]
+        gaps_left -= len(gaps)
+        if gaps_left <= 0:
+            break
+    return prepared
 
 
 def outcomes_of(result: Result) -> list[KeyOutcome]:

@@ -23,9 +23,7 @@ from raftfs.server.service.visible_past import VisiblePast
 from raftfs.server.service.workers import ListThread
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Forget, Result
-from raftfs.server.state.queries.history_gaps import find_history_gaps
-from raftfs.server.state.queries.path_history import EntryFilter
-from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.queries.path_history import PathHistory
 
 _VERSIONS_MAX: Final = 50  # of one file, so that a request never occupies the thread for long
 
@@ -80,25 +78,23 @@ class TrashEmptier:
     def _select_revisions(self, reader: Reader, files: Sequence[DeletedFile]) -> list[list[int] | None]:
         with reader.transaction():
             shows = VisiblePast(reader, "list-versions", self._caller).entry_filter
-            return [_revisions_of(reader, file, shows) for file in files]
+            history = reader.run_query(PathHistory, reader.newest_revision(), shows)
+            return [_revisions_of(history, file) for file in files]
 
     async def _prepare_commands(
         self, files: Sequence[DeletedFile], selected: Sequence[list[int] | None]
     ) -> dict[int, Forget]:
         """Return the commands of the files that have revisions, by their positions in the request."""
-        commands = dict[int, Forget]()
+        numbers = []
+        commands = []
         for number, (file, revisions) in enumerate(zip(files, selected, strict=True)):
             if revisions:
+                numbers.append(number)
                 # ``if_absent``: a file that was restored since its history was read can have one of these revisions.
-                command = Forget(file.path, revisions, if_absent=True)
-                commands[number] = await confine_to_present_bucket(command, self._write, self._proposer, self._thread)
-
-        def add_gaps(reader: Reader) -> dict[int, Forget]:
-            with reader.transaction():
-                gaps = {number: reader.run_query(find_history_gaps, one) for number, one in commands.items()}
-            return {number: replace(one, gaps=gaps[number]) for number, one in commands.items()}
-
-        return await self._thread.call_repeatable(add_gaps)
+                # It has no ``gaps``: the rare command that needs them is rejected, and its file is left.
+                commands.append(Forget(file.path, revisions, if_absent=True))
+        confined = await confine_to_present_bucket(commands, self._write, self._proposer, self._thread)
+        return dict(zip(numbers, confined, strict=True))
 
     async def _delete_file(self, number: int, file: DeletedFile, command: Forget | None) -> Outcome:
         write = self._write
@@ -118,9 +114,9 @@ class TrashEmptier:
             return "left"
 
 
-def _revisions_of(reader: Reader, file: DeletedFile, shows: EntryFilter | None) -> list[int] | None:
+def _revisions_of(history: PathHistory, file: DeletedFile) -> list[int] | None:
     """Return None if the history is long."""
-    page = reader.run_query(list_path_history, file.path, limit=_VERSIONS_MAX, shows=shows)
+    page = history.read_page(file.path, _VERSIONS_MAX)
     if page.next is not None:
         return None
     versions = [

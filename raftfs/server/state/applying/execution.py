@@ -50,8 +50,9 @@ class CommandExecutor:
         is_buffered = isinstance(command, _BUFFERED_COMMANDS)
         if not is_buffered:
             self._parts.rows.flush()
-            self._parts.tree.directory_times.flush()
-            self._parts.subtree_changes.flush()
+            if not isinstance(command, c.Forget):  # it reads neither, and comes in series with the same ancestors
+                self._parts.tree.directory_times.flush()
+                self._parts.subtree_changes.flush()
             if _may_change_tokens(command):
                 self._parts.tokens.reset_cache()
                 self._parts.share_endings.reset_cache()
@@ -138,10 +139,10 @@ class CommandExecutor:
 
 
 def _may_change_tokens(command: c.Command) -> bool:
-    """Return False for the frequent commands that certainly change no token or share."""
+    """Return False for the frequent commands that certainly change no token, and create no share."""
     if isinstance(command, c.MakeDirectory):
         return is_bucket_path(command.path)
-    return not isinstance(command, (c.CommitChunk, c.UploadChunk))
+    return not isinstance(command, (c.CommitChunk, c.UploadChunk, c.Forget))
 
 
 def buffered_command_paths(envelopes: Sequence[Envelope | None]) -> Iterator[str]:

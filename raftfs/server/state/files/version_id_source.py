@@ -45,6 +45,11 @@ class VersionIdSource:
             self._cache[bucket] = found
         return found
 
+    def require_versioning(self, path: str) -> Versioning:
+        """Like ``versioning``, but raises MalformedSetting."""
+        found = self.versioning(path)
+        return load_versioning(self._db, path) if found is UNKNOWN_VERSIONING else found
+
     def shown_id(self, path: str, version: VersionRow) -> str:
         """Return the ID that S3 shows for a version, or "" if there is none."""
         if version.is_directory:

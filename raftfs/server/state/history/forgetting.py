@@ -30,9 +30,9 @@ from raftfs.server.state.queries.path_history import (
     NameBinding,
     PathHistory,
     Removal,
+    UnchangedHistory,
     VersionSpan,
     is_file_or_delete_marker,
-    name_bindings,
 )
 from raftfs.server.state.queries.protection import Deletion, EndedRow, Protection, Protections
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
@@ -97,8 +97,9 @@ class VersionForgetter:
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} exists")
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
         seek = self._find_search_start(context, path, requested)
-        bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX), seek)
-        past = PathHistory(self._db, self._meta.revision)
+        search = context.version_search
+        past = UnchangedHistory(self._db, self._meta.revision) if search is None else search.history
+        bindings, is_complete = self._name_bindings_since(past, path, min(requested, default=INTEGER_MAX), seek)
         forgotten = {each: found for each in requested if (found := find_forgotten_entry(self._db, path, each))}
         # Determined first, because restoring a version changes the bindings that imply these deletions.
         removals = [
@@ -131,6 +132,8 @@ class VersionForgetter:
                 done[span.revision] = AppliedOperation(
                     Code.OK, False, span.version.inode, span.version.size, span.revision
                 )
+            if span.end > before and result.code is Code.OK:  # no other version has taken its place
+                context.progress.forgotten_end = span.end
         # A file that was removed and restored has the same version in several bindings; the last one counts.
         last = {(span.version.inode, span.revision): span for span in reversed(spans)}
         for span in list(last.values()):
@@ -158,16 +161,18 @@ class VersionForgetter:
         # Whether a binding ended in a deletion depends on the rest of that command.
         return last_revision_of_command(self._db, last) + 1
 
-    def _name_bindings_since(self, path: str, oldest: int, seek: int) -> tuple[list[NameBinding], bool]:
+    def _name_bindings_since(
+        self, past: PathHistory, path: str, oldest: int, seek: int
+    ) -> tuple[list[NameBinding], bool]:
         """Return the path's bindings before ``seek``, newest first, except those that ended before ``oldest``, and
         whether these are all. Only under a history policy, whose versions have rows of their own, may they not be."""
         found: list[NameBinding] = []
-        for scanned, binding in enumerate(name_bindings(self._db, path, seek)):
+        for scanned, (binding, is_ancestor) in enumerate(past.walk(path, seek)):
             if scanned >= self._meta.rules.undelete_rows_max:
                 if self._tree.history_policies.nearest(path, even_ended=True) is not None:
                     return found, False
                 raise Rejected(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
-            if binding is not None:
+            if not is_ancestor:
                 if binding.until < oldest:
                     break
                 found.append(binding)
@@ -224,14 +229,18 @@ class VersionForgetter:
         rules = self._meta.rules
         for bound in chain.from_iterable(gaps):
             check_range("bound of a gap", bound, 0, self._meta.revision)
-        is_all_kept = are_all_versions_kept(self._db, path)
+        is_all_kept = None  # only a long search needs it
         for scanned, one in enumerate(past.iter_resumable(path, gaps=gaps)):
             if is_file_or_delete_marker(one):
                 yield one
-            elif is_all_kept and scanned >= rules.undelete_rows_max and isinstance(one, int):  # a resume point
-                yield from map(past.entry_of_kept_row, iter_kept_rows(self._db, path, one))
-                return
-            elif scanned >= rules.searched_rows_max:
+                continue
+            if scanned >= rules.undelete_rows_max and isinstance(one, int):  # a resume point
+                if is_all_kept is None:
+                    is_all_kept = are_all_versions_kept(self._db, path)
+                if is_all_kept:
+                    yield from map(past.entry_of_kept_row, iter_kept_rows(self._db, path, one))
+                    return
+            if scanned >= rules.searched_rows_max:
                 raise Rejected(
                     Code.INVALID,
                     f"the history of {path} is too long to search for its previous version: try again, with fewer "

@@ -26,7 +26,6 @@ from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.directory_marks import metadata_without_key
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.locked_versions import rows_of_revision
-from raftfs.server.state.version_tables.version_ids import load_versioning
 from raftfs.server.state.versioning.version_commands import VersionCommandHandler
 
 LIGHT_KEY_COMPONENTS_MAX: Final = 32  # deleting a deeper key is a heavy command, as it may remove all of its parents
@@ -142,7 +141,7 @@ class KeyDeleter:
         if not self._is_versioned(path):
             return
         try:
-            load_versioning(self._db, path)
+            self._tree.version_ids.require_versioning(path)
         except MalformedSetting as error:
             raise Rejected(Code.INVALID, str(error)) from None
         raise Rejected(Code.CATCHING_UP, f"the versioning of {path} changed during the request: try again")
@@ -213,10 +212,8 @@ class KeyDeleter:
         path = group[0].path
         self._rows.flush()
         requested = [key.version_id for key in group if key.version_id]
-        searched_before = context.progress.searched_rows
-        found = self._versions.find(context, path, requested)
-        search = VersionSearch(requested, found, context.progress.searched_rows - searched_before)
-        outcomes = [self._examine(context, key, found.get(key.version_id or ""), bypass_governance) for key in group]
+        search = self._versions.search(context, path, requested)
+        outcomes = [self._examine(context, key, search, bypass_governance) for key in group]
         ids = [one.version_id for one in outcomes if one.code is Code.OK and one.version_id]
         if ids:
             forget = c.Forget(path, [], bypass_governance=bypass_governance, version_ids=ids, gaps=group[0].gaps)
@@ -226,10 +223,11 @@ class KeyDeleter:
         return outcomes
 
     def _examine(
-        self, context: CommandContext, key: KeyDeletion, found: FoundVersion | None, bypass_governance: bool
+        self, context: CommandContext, key: KeyDeletion, search: VersionSearch, bypass_governance: bool
     ) -> _Outcome:
         """Return the outcome of deleting a version. One that ``Forget`` would reject must not fail the others."""
         assert key.version_id is not None
+        found = search.found.get(key.version_id)
         if found is None:
             if key.condition is None:
                 return _Outcome()
@@ -242,7 +240,9 @@ class KeyDeleter:
         try:
             if key.condition is not None:
                 require_condition(namespace.to_stat(key.path, entry.version), key.condition)
-            self._require_unlocked(context, key.path, found, bypass_governance)
+            self._work += len(found.revisions)
+            if search.history.has_locked_versions:
+                self._require_unlocked(context, key.path, found, bypass_governance)
         except Rejected as rejection:
             return _Outcome(rejection.code, rejection.detail)
         return _Outcome(version_id=key.version_id, inode=entry.version.inode, revision=entry.revision)
@@ -250,7 +250,6 @@ class KeyDeleter:
     def _require_unlocked(
         self, context: CommandContext, path: str, found: FoundVersion, bypass_governance: bool
     ) -> None:
-        self._work += len(found.revisions)
         if self._work > 2 * self._meta.rules.searched_rows_max:  # by repeating an ID; ``Forget`` checks it anyway
             return
         for revision in sorted(found.revisions):

@@ -13,6 +13,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Forget
 from raftfs.server.state.queries.path_history import PathHistory, is_file_or_delete_marker
 from raftfs.server.state.queries.version_lookup import are_all_versions_kept
+from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.schema import load_meta
 
 HISTORY_GAP_ROWS_MIN: Final = 16  # hidden entries in a row, from which a permanent deletion skips them
@@ -20,9 +21,9 @@ HISTORY_GAP_ROWS_MIN: Final = 16  # hidden entries in a row, from which a perman
 
 def find_history_gaps(db: sqlite3.Connection, command: Forget) -> list[tuple[int, int]]:
     """Return the value of ``Forget.gaps``: the gaps up to the newest entry that the command leaves."""
-    meta = load_meta(db)
-    if meta.format < Since.BOUNDED_STEPS or command.path == paths.ROOT or are_all_versions_kept(db, command.path):
+    if active_format(db) < Since.BOUNDED_STEPS or command.path == paths.ROOT or are_all_versions_kept(db, command.path):
         return []
+    meta = load_meta(db)
     requested = frozenset(command.revisions)
     entries_left = meta.rules.undelete_rows_max if command.version_ids else 0  # any of these may have one of the IDs
     gaps: list[tuple[int, int]] = []

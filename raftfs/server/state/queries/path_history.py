@@ -7,16 +7,18 @@ The bindings of ancestors during which the path cannot have existed are skipped;
 
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
-from functools import cached_property
-from itertools import chain, takewhile
-from typing import NamedTuple, TypeAlias, TypeGuard
+from functools import cache, cached_property
+from itertools import chain, takewhile, tee
+from typing import Any, NamedTuple, TypeAlias, TypeGuard
 
 import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
 from raftfs.server.state.commands import Stat
+from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
@@ -29,18 +31,15 @@ from raftfs.server.state.version_tables.forgotten import (
     find_forgotten_entry,
     find_last_reinstatement,
     has_forgotten_entries,
-    has_forgotten_rows,
 )
 from raftfs.server.state.version_tables.kept_versions import (
     KeptRow,
     find_kept_data,
-    has_kept_versions,
     iter_kept_rows,
     read_revision_of,
 )
 from raftfs.server.state.version_tables.locked_versions import (
     LockedVersionRow,
-    has_locked_versions,
     iter_rows_of_path,
     origin_of,
     rows_of_revision,
@@ -152,10 +151,15 @@ def walk_bindings(
     started before this revision.
     """
     names = paths.components(path)
-    root = NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)
+    top = NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)
     if not names:
-        yield root, False
+        yield top, False
         return
+    stable = namespace.find_stable_ancestors(db, names, seek)
+    for inode, since in stable:
+        top = NameBinding(inode, max(since, top.since), INTEGER_MAX, None)
+        yield top, True
+    names = names[len(stable) :]
     ends = PathEnds(db, path, Unlinked if only is None else [only])
 
     def last_end(revision: int) -> int:
@@ -165,7 +169,7 @@ def walk_bindings(
         may_skip = only is not None or depth < len(names) - 1
         return _bindings_within_parent(db, names[depth], directory, seek, last_end if may_skip else None)
 
-    levels = [descend(0, root)]
+    levels = [descend(0, top)]
     while levels:
         binding = next(levels[-1], None)
         if binding is None:
@@ -229,18 +233,28 @@ def _clip_binding_to_parent(binding: NameBinding, outer: NameBinding) -> NameBin
     return binding
 
 
+@cache
+def _summary_sql(format: int) -> str:
+    """Return a query for the oldest revision, and for whether there are any forgotten, locked and kept versions."""
+    tables = {"forgotten": Since.FORGETTING, "locked_version": Since.OBJECT_LOCK, "kept_version": Since.KEPT_VERSIONS}
+    tests = [f"EXISTS (SELECT 1 FROM {table})" if format >= since else "FALSE" for table, since in tables.items()]
+    return f"SELECT oldest, {', '.join(tests)} FROM pruning"
+
+
 class PathHistory:
     """Queries the history of paths as of the revision ``current``, omitting versions that are no longer readable. The
     ``Forget`` command uses it, so it must be deterministic. ``shows`` filters ``iter_for_read`` and ``read_page``."""
 
     def __init__(self, db: sqlite3.Connection, current: int, shows: EntryFilter | None = None) -> None:
-        self._db, self._current = db, current
+        self._db = db
+        self.current_revision = current
         self._shows = shows
-        (self.oldest_revision,) = db.execute("SELECT oldest FROM pruning").fetchone()  # older ones need a snapshot
-        self._has_forgotten = has_forgotten_rows(db)
+        oldest, has_forgotten, has_locked, has_kept = db.execute(_summary_sql(active_format(db))).fetchone()
+        self.oldest_revision: int = oldest  # older ones need a snapshot
+        self._has_forgotten = bool(has_forgotten)
         self._has_marker_ids = supports_version_ids(db)
-        self.has_locked_versions = has_locked_versions(db)
-        self.has_kept_versions = has_kept_versions(db)
+        self.has_locked_versions = bool(has_locked)
+        self.has_kept_versions = bool(has_kept)
 
     @cached_property
     def _snapshot_revisions(self) -> list[int]:
@@ -253,6 +267,9 @@ class PathHistory:
     @property
     def has_retained_versions(self) -> bool:
         return self.has_locked_versions or self.has_kept_versions
+
+    def walk(self, path: str, seek: int, only: Unlinked | None = None) -> Iterator[tuple[NameBinding, bool]]:
+        return walk_bindings(self._db, path, seek, only)
 
     def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
@@ -437,7 +454,7 @@ class PathHistory:
     def span_of_locked_row(self, row: LockedVersionRow) -> VersionSpan:
         is_removed, at = (
             row.until is not None and row.until == row.removed_at,
-            row.read_revision(self._db, self._current),
+            row.read_revision(self._db, self.current_revision),
         )
         return VersionSpan(row.version, row.since, row.until, row.ended_ms, is_removed, at)
 
@@ -457,7 +474,7 @@ class PathHistory:
             return find_forgotten_entry(self._db, path, revision) if has_forgotten else None
 
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
-        for binding, is_ancestor in walk_bindings(self._db, path, seek or INTEGER_MAX, only):
+        for binding, is_ancestor in self.walk(path, seek or INTEGER_MAX, only):
             if is_resumable:
                 yield binding.until
             else:
@@ -525,7 +542,7 @@ class PathHistory:
 
     def _last_readable_revision(self, since: int, until: int) -> int | None:
         """Return the last revision in [since, until) that clients can read and that is not due for pruning, if any."""
-        last = self._current if until > self._current else last_revision_before_command(self._db, until)
+        last = self.current_revision if until > self.current_revision else last_revision_before_command(self._db, until)
         if last >= self.oldest_revision:
             return last if last >= since else None
         return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
@@ -565,6 +582,26 @@ class PathHistory:
             if len(rows) < _ROWS_PER_QUERY:
                 return
             limit = rows[-1][1]
+
+
+class UnchangedHistory(PathHistory):
+    """For several searches of one path, which share the rows that they read. Valid until the next write."""
+
+    def __init__(self, db: sqlite3.Connection, current: int) -> None:
+        super().__init__(db, current)
+        self._results: dict[object, Iterator[Any]] = {}
+
+    def walk(self, path: str, seek: int, only: Unlinked | None = None) -> Iterator[tuple[NameBinding, bool]]:
+        return self._share((path, seek, only), super().walk(path, seek, only))
+
+    def _versions_during_binding(self, binding: NameBinding, limit: int, *, is_removed: bool) -> Iterator[VersionSpan]:
+        spans = super()._versions_during_binding(binding, limit, is_removed=is_removed)
+        return self._share((binding, limit, is_removed), spans)
+
+    def _share[T](self, key: object, unread: Iterator[T]) -> Iterator[T]:
+        """Return an iterator over the items of the first generator that was passed with this key."""
+        self._results[key], items = tee(self._results.get(key, unread))
+        return items
 
 
 def is_file_or_delete_marker(entry: object) -> TypeGuard[VersionSpan | Removal]:

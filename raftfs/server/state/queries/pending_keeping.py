@@ -23,6 +23,8 @@ class _PendingRange(NamedTuple):
 
 def has_jobs_around(db: sqlite3.Connection, directory: str) -> bool:
     """Return True if a job runs in, above or below a directory."""
+    if not has_keeping_jobs(db):
+        return False
     top = directory.rstrip("/")
     if db.execute("SELECT 1 FROM keeping_job WHERE path >= ? AND path < ?", (f"{top}/", f"{top}0")).fetchone():
         return True

@@ -119,7 +119,7 @@ class Protections:
         self._db = db
         self._meta = meta
         self._chunk_grace_s = chunk_grace_s
-        self._respected = {one for one in Protection if meta.format >= RESPECTED[deletion][one]}
+        self._respected = [one for one, since in RESPECTED[deletion].items() if meta.format >= since]
         self._guesser = PathGuesser(db)
 
     def is_too_recent(self, rev_to: int, ended_ms: int) -> bool:
@@ -198,14 +198,16 @@ class Protections:
 
     @cached_property
     def _snapshots(self) -> list[tuple[int, str]]:
-        query = "SELECT revision, name FROM snapshot WHERE name NOT GLOB ? ORDER BY revision, name"
-        return self._db.execute(query, (f"{READ_HOLD_PREFIX}*",)).fetchall()
+        return [(revision, name) for revision, name in self._snapshot_rows if not name.startswith(READ_HOLD_PREFIX)]
 
     @cached_property
     def _holds(self) -> list[tuple[int, str]]:
-        query = "SELECT revision, name FROM snapshot WHERE name GLOB ? ORDER BY revision, name"
-        rows = self._db.execute(query, (f"{READ_HOLD_PREFIX}*",))
-        return [(revision, held_directory(name)) for revision, name in rows]
+        rows = self._snapshot_rows
+        return [(revision, held_directory(name)) for revision, name in rows if name.startswith(READ_HOLD_PREFIX)]
+
+    @cached_property
+    def _snapshot_rows(self) -> list[tuple[int, str]]:
+        return self._db.execute("SELECT revision, name FROM snapshot ORDER BY revision, name").fetchall()
 
 
 def _in_range(by_revision: list[tuple[int, str]], row: EndedRow) -> list[tuple[int, str]]:

@@ -20,8 +20,13 @@ class RemovedName(NamedTuple):
 
 def find_removed_name(db: sqlite3.Connection, path: str, revision: int) -> RemovedName | None:
     """Return the name of the file that left ``path`` at ``revision``; None if it was renamed, restored or pruned."""
-    parent, name, directory, directories, was_removed = ROOT_INODE, "", ROOT_INODE, list[int](), False
-    for name in paths.components(path):
+    names = paths.components(path)
+    stable = namespace.find_stable_ancestors(db, names, revision)
+    parent = directory = stable[-1].inode if stable else ROOT_INODE
+    name = ""
+    directories = list[int]()
+    was_removed = False
+    for name in names[len(stable) :]:
         if was_removed:
             directories.append(directory)
         else:

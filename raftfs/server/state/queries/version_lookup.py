@@ -126,13 +126,26 @@ def find_versions(
     current version has an ID, which is null. The work does not depend on the number of kept versions, and is at most
     ``rules.undelete_rows_max`` other entries, whose number ``count_searched`` gets. ``settled``: see ``ReplacedNulls``.
     Raises MalformedSetting, HistoryTooLong."""
-    rows_max = rules.undelete_rows_max
     versioning = load_versioning(db, path)
-    history = PathHistory(db, current)
+    return search_history(db, PathHistory(db, current), versioning, path, ids, rules, count_searched, settled)
+
+
+def search_history(
+    db: sqlite3.Connection,
+    history: PathHistory,
+    versioning: Versioning,
+    path: str,
+    ids: Collection[str],
+    rules: Rules,
+    count_searched: Callable[[int], None],
+    settled: int,
+) -> dict[str, FoundVersion]:
+    """Like ``find_versions``, for a caller that has the history and the versioning of the path's bucket."""
+    rows_max = rules.undelete_rows_max
     # Null and decimal IDs depend on the other entries of the history.
     are_ids_stored = versioning.status is not None and not any(one == NULL_ID or one.isdecimal() for one in ids)
     if ids and are_ids_stored and is_searched_by_kept_rows(db, path, rules, settled):
-        searched = history.iter_between(path, *_find_revision_range(db, current, history, path, ids, versioning))
+        searched = history.iter_between(path, *_find_revision_range(db, history, path, ids, versioning))
     else:
         searched = history.iter_versions_and_deletions(path, with_kept=False)
     rows = list(islice(searched, rows_max))
@@ -190,7 +203,7 @@ def is_searched_by_kept_rows(db: sqlite3.Connection, path: str, rules: Rules, se
 
 
 def _find_revision_range(
-    db: sqlite3.Connection, current: int, history: PathHistory, path: str, ids: Collection[str], versioning: Versioning
+    db: sqlite3.Connection, history: PathHistory, path: str, ids: Collection[str], versioning: Versioning
 ) -> tuple[int, int]:
     """Return the first and the last revision at which a path with complete kept rows can have had one of the IDs."""
     revisions = []
@@ -204,7 +217,7 @@ def _find_revision_range(
         origin = origin_of(present)
         version_id = versioning.version_id(namespace.decode_record(present.metadata).version_id, origin)
         if version_id in ids:
-            revisions += [origin, current]
+            revisions += [origin, history.current_revision]
             missing.discard(version_id)
     if missing:  # on a standby, a snapshot or a lock can outlast a kept row
         revisions += [0, history.oldest_revision]

@@ -30,7 +30,12 @@ class ReadConnection(StateConnection):
 
     def begin(self) -> None:
         self._revisions = None
+        self.fixed_format = None
         self.execute("BEGIN")
+
+    def read_format(self) -> int:
+        self.fixed_format = super().read_format()
+        return self.fixed_format
 
     def visible_revision(self) -> StoreRevision:
         """Return the revision that reads show. It is not the newest while a standby hides a replicator's changes."""

@@ -17,7 +17,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import google_crc32c
 
@@ -273,6 +273,12 @@ class StateConnection(FormatConnection):
     verifier: PageVerifier
     """Set only for the writer."""
     hooks: tuple[FileHook | VirtualFile, ...] = ()
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        # Otherwise plans depend on the parameters. SQLite 3.54 compiles some statements again whenever a parameter
+        # changes to or from 1, the inode of the root, and so twice for each path.
+        self.setconfig(sqlite3.SQLITE_DBCONFIG_ENABLE_QPSG)
 
     @contextmanager
     def without_hooks(self) -> Iterator[None]:

@@ -51,6 +51,11 @@ class InsertBuffer:
         self.add("dirent_past", (parent, name, inode, since, until, now_ms, 1))
 
     def flush(self) -> None:
+        if any(self._rows.values()):  # a deleted name has a row too
+            self._write_rows()
+        self._clear_names_and_keys()
+
+    def _write_rows(self) -> None:
         for parent, names in self._deleted_names.items():
             for at in range(0, len(names), BATCH_MAX):
                 execute_with_list(self._db, _DELETE_NAMES, (parent,), names[at : at + BATCH_MAX])
@@ -63,7 +68,6 @@ class InsertBuffer:
                 self._db.execute(_insert_sql(table, len(batch)), [*chain.from_iterable(batch)])
             self.flushed_rows += len(rows)
             rows.clear()
-        self._clear_names_and_keys()
 
     def discard(self) -> None:
         for rows in self._rows.values():

@@ -97,6 +97,16 @@ _to_version_row: Callable[[Sequence[object]], VersionRow] = partial(tuple.__new_
 """Like ``VersionRow._make``, at half the cost."""
 
 
+class StableAncestor(NamedTuple):
+    """The only ``inode`` that a name in a path has had, which it got at the revision ``since``."""
+
+    inode: int
+    since: int
+
+
+_to_stable_ancestor: Callable[[Sequence[object]], StableAncestor] = partial(tuple.__new__, StableAncestor)
+
+
 def encode_record(record: VersionRecord) -> bytes | None:
     """Encode the ``metadata`` column in the oldest form that can hold the record."""
     if record.public_at and record.public_since:
@@ -207,6 +217,10 @@ def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Vers
         if row is None or row[0] is not None:  # a name without a version is corruption, and must not look absent
             return None if row is None else _to_version_row(row)
     inode: int | None = ROOT_INODE
+    if revision is not None:
+        stable = find_stable_ancestors(db, names, revision + 1)
+        inode = stable[-1].inode if stable else ROOT_INODE
+        names = names[len(stable) :]
     for name in names:
         assert inode is not None
         inode = lookup_inode(db, inode, name) if revision is None else lookup_inode_at(db, inode, name, revision)
@@ -224,6 +238,33 @@ def _find_sql(depth: int) -> str:
     parents = [ROOT_INODE, *(f"d{n}.inode" for n in range(depth))]
     steps = " AND ".join(f"d{n}.parent = {parents[n]} AND d{n}.name = ?" for n in range(depth))
     return f"SELECT {columns} FROM {tables} LEFT JOIN version v ON v.inode = {parents[-1]} WHERE {steps}"
+
+
+def find_stable_ancestors(db: sqlite3.Connection, names: Sequence[str], before: int) -> list[StableAncestor]:
+    """Return the leading ancestors of a path, without the root, whose names have never referred to anything else and
+    began before the revision ``before``. One query finds them, and a search of the past can start below them."""
+    ancestors = names[:-1][:_JOINED_NAMES_MAX]
+    if not ancestors:
+        return []
+    row = db.execute(_stable_ancestors_sql(len(ancestors)), ancestors).fetchone()
+    found = []
+    for inode, since in zip(row[::2], row[1::2], strict=True):
+        if inode is None or since >= before:
+            break
+        found.append(_to_stable_ancestor((inode, since)))
+    return found
+
+
+@cache
+def _stable_ancestors_sql(depth: int) -> str:
+    columns = ", ".join(f"d{n}.inode, d{n}.rev_from" for n in range(depth))
+    parents = [ROOT_INODE, *(f"d{n}.inode" for n in range(depth))]
+    joins = " ".join(
+        f"LEFT JOIN dirent d{n} ON d{n}.parent = {parents[n]} AND d{n}.name = ?"
+        f" AND NOT EXISTS (SELECT 1 FROM dirent_past WHERE parent = d{n}.parent AND name = d{n}.name)"
+        for n in range(depth)
+    )
+    return f"SELECT {columns} FROM (SELECT 1) {joins}"
 
 
 def ancestors_revision(db: sqlite3.Connection, path: str) -> int:

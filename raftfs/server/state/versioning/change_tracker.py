@@ -104,6 +104,8 @@ class ChangeTracker:
         """Handle the ``changes`` of a whole command, which began after the revision ``before``."""
         if self._meta.format < Since.KEPT_VERSIONS:
             return
+        if context.progress.forgotten_end == before + 1 == self._meta.revision:  # that was its only change
+            return
         files: dict[str, None] = {}  # an ordered set
         directories: dict[str, int] = {}  # path → first revision of its job
         for change in changes:

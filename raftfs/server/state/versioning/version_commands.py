@@ -10,12 +10,12 @@ from raftfs.common.disk.file_attributes import MTIME
 from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result, SetPublic, TagVersion
-from raftfs.server.state.context import CommandContext
+from raftfs.server.state.context import CommandContext, VersionSearch
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.tree import FileTree, require_existing, require_revision_matches
 from raftfs.server.state.guards import Check, Handler
-from raftfs.server.state.queries.path_history import Removal, VersionSpan
-from raftfs.server.state.queries.version_lookup import FoundVersion, HistoryTooLong, find_versions
+from raftfs.server.state.queries.path_history import Removal, UnchangedHistory, VersionSpan
+from raftfs.server.state.queries.version_lookup import FoundVersion, HistoryTooLong, search_history
 from raftfs.server.state.rejections import Rejected, check_metadata, check_path, check_range
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRecord
@@ -44,20 +44,21 @@ class VersionCommandHandler:
         if (search := context.version_search) is not None and search.ids == ids:
             self._tree.count_searched_rows(context, search.searched_rows)  # the count decides where a command ends
             return search.found
-        check_path(path, self._meta.rules)
+        return self.search(context, path, ids).found
+
+    def search(self, context: CommandContext, path: str, ids: Collection[str]) -> VersionSearch:
+        rules = self._meta.rules
+        check_path(path, rules)
+        history = UnchangedHistory(self._db, self._meta.revision)
+        count = partial(self._tree.count_searched_rows, context)
         settled = context.progress.revision_before_step
+        searched_before = context.progress.searched_rows
         try:
-            return find_versions(
-                self._db,
-                self._meta.revision,
-                path,
-                ids,
-                self._meta.rules,
-                partial(self._tree.count_searched_rows, context),
-                settled,
-            )
+            versioning = self._tree.version_ids.require_versioning(path)
+            found = search_history(self._db, history, versioning, path, ids, rules, count, settled)
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
+        return VersionSearch(history, [*ids], found, context.progress.searched_rows - searched_before)
 
     # Deleting
 
@@ -77,12 +78,12 @@ class VersionCommandHandler:
         before = self._meta.revision
         # First, because object lock may reject it, and because it may reinstate a version from its kept row.
         result = forget_in_history(context, replace(command, revisions=sorted(revisions)))
-        if self._meta.revision != before:  # without a policy, the keeper does not look at the path
-            self._keeper.drop_row_of_current(command.path)
 
         done = {one.revision: one for one in result.operations}
         detail = result.detail
         if has_kept_versions(self._db):
+            if self._meta.revision != before:  # without a policy, the keeper does not look at the path
+                self._keeper.drop_row_of_current(command.path)
             for revision in sorted(each for each in revisions if 0 < each <= self._meta.revision):
                 if (row := find_kept_revision(self._db, command.path, revision)) is not None:
                     done.setdefault(revision, self._erase(row))

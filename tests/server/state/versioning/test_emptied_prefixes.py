@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from raftfs.compatibility.formats import Since
-from raftfs.server.service.files.former_bucket_guard import _find_confinement
+from raftfs.server.service.files.former_bucket_guard import _find_confinements
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.queries.history_gaps import find_history_gaps
@@ -61,7 +61,7 @@ def measure_requests(driver, pattern, times):
 
     def delete_by_id(one):
         forget = c.Forget(key, [], version_ids=[one])
-        reader.run_query(_find_confinement, forget)
+        reader.run_query(_find_confinements, [forget])
         reader.run_query(find_history_gaps, forget)
         assert must(driver, delete(key, one)).operations[0].version_id == one
 
