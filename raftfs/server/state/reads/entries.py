@@ -46,7 +46,9 @@ _ARRIVAL_SQL: Final = f"""
         UNION ALL
         SELECT depth + 1, d.inode, max(since, d.rev_from), min(until, d.rev_to) FROM named n CROSS JOIN dirent_past d
         WHERE d.parent = n.inode AND d.name = json_extract(:names, '$[' || depth || ']') AND d.rev_from < until
-        AND d.rev_to > since)
+        AND d.rev_to > since AND d.rev_from >= coalesce((
+            SELECT max(rev_from) FROM dirent_past WHERE parent = n.inode
+            AND name = json_extract(:names, '$[' || depth || ']') AND rev_from <= since), 0))
     SELECT min(since) FROM named n WHERE depth = json_array_length(:names) AND inode != :inode AND since > :at
     AND EXISTS (
         SELECT 1 FROM version WHERE inode = n.inode AND rev_from = :at AND content != coalesce(:content, -1)
