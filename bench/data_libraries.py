@@ -116,6 +116,9 @@ class DataSet(Protocol):
     name: str
     unit: str
 
+    def randomize(self) -> None:
+        """Draw new values. raftfs would not store the chunks again that an earlier round has written."""
+
     def supports(self, library: Library) -> bool: ...
 
     def write(self, library: Library, path: str) -> None: ...
@@ -136,9 +139,13 @@ class ParquetTable:
         self.name = f"Parquet, {files:,} files of {_format_size(file_kb)}"
         partitions = numpy.repeat(numpy.arange(files), file_kb * _ROWS_PER_KB)
         days, shops = numpy.divmod(partitions, _PARTITIONS_PER_DAY)
+        self._frame = pandas.DataFrame({"day": days, "shop": shops})
+        self.randomize()
+
+    def randomize(self) -> None:
         random = numpy.random.default_rng()
-        values = {f"value{number}": random.random(len(partitions)) for number in range(_COLUMNS)}
-        self._frame = pandas.DataFrame({"day": days, "shop": shops, **values})
+        for number in range(_COLUMNS):
+            self._frame[f"value{number}"] = random.random(len(self._frame))
 
     def supports(self, library: Library) -> bool:
         return not isinstance(library, Icechunk)
@@ -167,7 +174,11 @@ class ZarrArray:
         self.name = f"Zarr, {self.files:,} chunks of {_format_size(chunk_kb)}"
         side = round(math.sqrt(chunk_kb * 1000 / numpy.dtype(numpy.uint32).itemsize))
         self._chunks = (side, side)
-        self._values = numpy.random.default_rng().integers(2**32, size=(rows * side, columns * side), dtype="uint32")
+        self._shape = (rows * side, columns * side)
+        self.randomize()
+
+    def randomize(self) -> None:
+        self._values = numpy.random.default_rng().integers(2**32, size=self._shape, dtype="uint32")
 
     def supports(self, library: Library) -> bool:
         return True

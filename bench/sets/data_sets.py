@@ -45,6 +45,7 @@ def compare(run: Run, data_sets: Sequence[DataSet]) -> None:
         _warm_up(libraries)
         for _ in run.rounds():
             for data_set in data_sets:
+                data_set.randomize()
                 for column, library in libraries.items():
                     if data_set.supports(library):
                         _write_and_read(run, cluster, data_set, column, library)
