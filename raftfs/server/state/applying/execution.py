@@ -50,8 +50,8 @@ class CommandExecutor:
         is_buffered = isinstance(command, _BUFFERED_COMMANDS)
         if not is_buffered:
             self._parts.rows.flush()
-            if not isinstance(command, c.Forget):  # it reads neither, and comes in series with the same ancestors
-                self._parts.tree.directory_times.flush()
+            self._parts.tree.directory_times.flush()
+            if not isinstance(command, c.Forget):  # it does not read them, and comes in series with the same ancestors
                 self._parts.subtree_changes.flush()
             if _may_change_tokens(command):
                 self._parts.tokens.reset_cache()

@@ -35,7 +35,7 @@ def supports_holds_of_paths(db: sqlite3.Connection) -> bool:
 
 def load_read_holds(db: sqlite3.Connection) -> set[ReadHold]:
     holds = set()
-    for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{READ_HOLD_PREFIX}*",)):
+    for (name,) in db.execute(f"SELECT name FROM snapshot WHERE name GLOB '{READ_HOLD_PREFIX}*'"):
         # The column has a later revision if this one lies within a command.
         revision, _, _ = name.removeprefix(READ_HOLD_PREFIX).partition("/")
         holds.add(ReadHold(held_directory(name), int(revision)))

@@ -62,3 +62,16 @@ def test_no_statement_is_compiled_for_each_file(driver: Driver, prepare):
     apply_deletions(driver, commands)
     driver.machine._db.set_authorizer(None)
     assert actions.count(sqlite3.SQLITE_SELECT) < 3 * FILES
+
+
+def test_later_commands_of_the_entry_see_the_directory_times(driver: Driver):
+    """``Remove`` reads only stored times, so its result depends on the commands before it storing theirs."""
+    written = must(driver, c.CommitFile("/directory/file", 1, b"x", parents=True))
+    commands = [
+        c.Remove("/directory/file", "file"),
+        c.Forget("/directory/file", [written.revision]),
+        c.Remove("/directory", "directory"),
+    ]
+    later_ms = driver.now_ms + 5
+    *_, removed = driver.apply_entry(*(c.encode(c.Envelope(command, later_ms)) for command in commands))
+    assert removed.stat.names_changed_ms == later_ms
