@@ -90,17 +90,15 @@ NEXT_EDITS: Sequence[SourceEdit] = (
         "        command = MakeDirectory(normalize(request.path), "
         'request.query.get("parents"), exist_ok=not if_absent)\n'
         "        try:\n"
-        "            return entry_response("
-        "_without_unreadable_metadata(await self.service.proposer.write(command, write)))\n",
+        "            result = await self.service.proposer.write(command, write, is_deferrable=True)\n",
         "        label = 'new' if request.path.endswith('-labelled') else ''\n"
         "        parents = request.query.get('parents')\n"
         "        command = MakeDirectory(normalize(request.path), parents, exist_ok=not if_absent, label=label)\n"
         "        try:\n"
-        "            result = await self.service.proposer.write(command, write)\n"
+        "            result = await self.service.proposer.write(command, write, is_deferrable=True)\n"
         "            if request.path.endswith('-stamped'):\n"
         "                from raftfs.server.state.commands import Stamp\n"
-        "                await self.service.proposer.propose(Stamp(command.path))\n"
-        "            return entry_response(result)\n",
+        "                await self.service.proposer.propose(Stamp(command.path))\n",
     ),
 )
 
