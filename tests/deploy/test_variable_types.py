@@ -240,6 +240,15 @@ def test_workers_and_local_reads_reach_their_own_service(made: dict[str, dict[st
 
 
 @pytest.mark.cluster
+@pytest.mark.parametrize("service", ["frontend", "s3", "webdav"])
+def test_settings_around_an_included_template_keep_their_lines(made: dict[str, dict[str, str]], service: str) -> None:
+    for word in ("on", "off"):
+        lines = made[word][f"raftfs-{service}.service.j2"].splitlines()
+        assert "OOMPolicy=continue" in lines
+        assert "TimeoutStopSec=60" in lines
+
+
+@pytest.mark.cluster
 @pytest.mark.parametrize("service", ["frontend", "s3", "webdav", "replicator", "backup"])
 def test_node_data_is_hidden_except_for_local_reads(made: dict[str, dict[str, str]], service: str) -> None:
     line = "\nInaccessiblePaths=-/var/lib/raftfs\n"
