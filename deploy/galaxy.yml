@@ -1,7 +1,7 @@
 ---
 namespace: raftfs
 name: cluster
-version: 0.7.0
+version: 0.8.0
 description: Playbooks that install and maintain a raftfs cluster
 readme: README.md
 authors: [raftfs]

@@ -3,7 +3,7 @@
 # last. A member is restarted only when all others have caught up. The playbook stops at the first error, and the cluster
 # remains available; run the playbook again to continue.
 #
-#   ansible-playbook -i inventories/example-3 rolling_upgrade.yml -e raftfs_wheel=/path/of/raftfs-0.7.0-py3-none-any.whl
+#   ansible-playbook -i inventories/example-3 rolling_upgrade.yml -e raftfs_wheel=/path/of/raftfs-0.8.0-py3-none-any.whl
 #
 # The hosts' Python is python.tar.gz beside the wheel; `make wheels` builds both. Afterwards put the new raftfs_wheel into
 # the inventory. A new data format makes the upgrade irreversible once the last member has restarted. Run with --check

@@ -123,7 +123,7 @@ lazy from raftfs.models.transactions import OperationResult, TransactionResult
 lazy from raftfs.models.undo import AuthorChange, AuthorEvent, ChangeList, UndoneChange, UndoResult
 lazy from raftfs.models.users import AccessPolicy, ServiceAccount, User
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 __all__ = [
     "AccessPolicy",

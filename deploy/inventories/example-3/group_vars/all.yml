@@ -5,7 +5,7 @@
 raftfs_cluster_id: files
 
 # The raftfs release to install. In the repository, `make wheels` builds it, and the hosts' Python beside it.
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.8.0-py3-none-any.whl"
 
 # For hosts without access to a package index: a directory with the wheels of all dependencies. The same command builds
 # them. By default, each host downloads them from its package index.

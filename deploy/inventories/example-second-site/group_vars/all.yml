@@ -4,7 +4,7 @@
 # Must differ from the ID of the source cluster, and cannot be changed later.
 raftfs_cluster_id: files-b
 
-raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.7.0-py3-none-any.whl"
+raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.8.0-py3-none-any.whl"
 
 # The source cluster: the URLs of its members, its CA certificate, and a token created on it with
 # `raftfs token create second-site admin:/ --secret-to FILE`.
