@@ -485,6 +485,7 @@ def test_verify_once_rereads_into_reused_memory_until_the_file_changes(tmp_path:
     assert store.read_into(digest) is None
 
 
+@pytest.mark.cluster  # the files of the earlier stages are in memory
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_only_the_leader_caches_a_large_chunk_that_is_not_full(tmp_path: Path, is_leader: bool) -> None:
     with (tmp_path / "probe").open("w+b") as file:
