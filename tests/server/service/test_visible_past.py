@@ -260,6 +260,11 @@ def test_deleting_a_version_reinstates_none_of_an_earlier_owner(site: Site) -> N
     renewal = [c.Remove(HOME, "directory", recursive=True), c.CommitFile(FILE, 3, b"new", parents=True)]
     site.do(c.Transaction([], renewal))
     forget = c.Forget(FILE, [site.driver.stat(FILE).revision])
+    reader = site.driver.reader
+
+    def confine(caller: Caller) -> c.Forget:
+        return reader.run_query(_confine_to_visible_past, VisiblePast(reader, "delete-versions", caller), forget)
+
     with pytest.raises(Forbidden, match="earlier directory"):
-        _confine_to_visible_past(forget, site.new_caller(), site.driver.reader)
-    assert _confine_to_visible_past(forget, site.new_caller("/home"), site.driver.reader) == forget
+        confine(site.new_caller())
+    assert confine(site.new_caller("/home")) == forget
