@@ -46,7 +46,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.models.base import _Page
 lazy from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 lazy from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
-lazy from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile
+lazy from raftfs.client.blocking.reader import RawReader, ReadableFile, ReadableTextFile, TextFileBuffer
 lazy from raftfs.client.blocking.standard_io import FileMode
 lazy from raftfs.common import name_hints
 
@@ -327,8 +327,10 @@ class Client(Configured, Namespaces, Blocking):
     ) -> ReadableFile | ReadableTextFile:
         reader = self._run_on_loop(lambda c: c._start_reading(path, **options))
         raw = RawReader(self._get_runtime, reader, str(path))
-        file = ReadableFile(raw, max(mode.buffering, limits.CLIENT_SEEK_BYTES))
-        return file if mode.is_binary else ReadableTextFile(file, mode)
+        buffer_bytes = max(mode.buffering, limits.CLIENT_SEEK_BYTES)
+        if mode.is_binary:
+            return ReadableFile(raw, buffer_bytes)
+        return ReadableTextFile(TextFileBuffer(raw, buffer_bytes), mode)
 
     def _open_raw_writer(
         self, path: StorePath, mode: FileMode, seekable: bool | None, options: dict[str, Any]

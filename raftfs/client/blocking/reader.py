@@ -5,16 +5,13 @@ import io
 import os
 from collections.abc import Awaitable, Buffer, Callable, Coroutine, Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
 from raftfs.models import Entry
-
-# A text layer reads past the buffer, so each chunk waits for the event loop's thread. ``tell`` decodes a chunk again.
-_TEXT_CHUNK_BYTES: Final = 64 * 1024
 
 
 class ReadableFile(io.BufferedReader):
@@ -34,12 +31,19 @@ class ReadableFile(io.BufferedReader):
         self.close()
 
 
+class TextFileBuffer(ReadableFile):
+    """The file under a text layer, whose small reads would bypass the buffer and each wait for the event loop."""
+
+    def read1(self, size: int = -1, /) -> bytes:
+        self.peek(1)
+        return super().read1(size)
+
+
 class ReadableTextFile(io.TextIOWrapper):
     """A file opened with "r": an ``io.TextIOWrapper`` that also has ``entry``."""
 
     def __init__(self, file: ReadableFile, mode: FileMode) -> None:
         super().__init__(file, **mode.text_options)
-        self._CHUNK_SIZE = _TEXT_CHUNK_BYTES
         self.mode = mode.name  # type: ignore[misc]
         self.entry: Entry = file.entry
         """The entry of the version that is read."""
