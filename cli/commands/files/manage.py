@@ -3,7 +3,6 @@
 import re
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
@@ -12,12 +11,12 @@ import typer
 
 from raftfs.common import paths
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, PreconditionFailed, RaftfsError
+from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, PreconditionFailed
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.arguments.store_paths import Match
-from raftfs_cli.commands.files import transfer
+from raftfs_cli.commands.files import changed_entries, transfer
 from raftfs_cli.commands.files.cross_cluster_copy import copy_between_clusters
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
@@ -211,7 +210,7 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
 
     async def merge(client: AsyncClient, one: _PlannedCopy) -> Entry | str:
         await copy_and_move.merge(client, one.steps, replace_files=not no_replace)
-        return await _entry_or_path(client, one.target)
+        return await changed_entries.look_up(client, one.target)
 
     async def copy(client: AsyncClient) -> AsyncIterator[Entry | str]:
         changes: list[tuple[Match, _Change]] = []
@@ -340,11 +339,7 @@ async def _move_or_copy_matches(
 
 async def _look_up_targets(client: AsyncClient, results: list[_Result], revision: StoreRevision) -> list[_Result]:
     created = [str(path) for path in results]
-    try:
-        found = await batched_reads.read_entries(client, created, revision)
-    except RaftfsError:  # the changes have succeeded, and each single lookup would wait for the same outage
-        return results
-    return [found.get(path) or await _entry_or_path(client, path) for path in created]
+    return [*await changed_entries.look_up_batch(client, created, revision)]
 
 
 async def _apply_to_matches(
@@ -367,14 +362,7 @@ async def _rename_or_copy(
     if no_replace:
         entry: Entry = await getattr(client, call)(source, target, parents=True)
         return entry
-    return await copy_and_move.apply(client, call, source, target) or await _entry_or_path(client, target)
-
-
-async def _entry_or_path(client: AsyncClient, path: str) -> Entry | str:
-    """Return the entry of a completed change, for the output. That change has succeeded even if the lookup fails."""
-    with suppress(RaftfsError):
-        return await client.stat(path)
-    return path
+    return await copy_and_move.apply(client, call, source, target) or await changed_entries.look_up(client, target)
 
 
 def _apply_and_print_changes(
@@ -388,7 +376,9 @@ def _apply_and_print_changes(
             done.append(one)
 
     def show() -> None:
-        output.result({field: done}, *(f"{verb} {one if isinstance(one, str) else one.path}" for one in done))
+        output.result({field: done}, *(f"{verb} {changed_entries.path_of(one)}" for one in done))
+        if field == "entries":
+            changed_entries.report_failed_lookups(done)
 
     try:
         connection.run_with_client(apply)

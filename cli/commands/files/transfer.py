@@ -29,6 +29,7 @@ from raftfs.errors import (
 )
 from raftfs_cli.arguments import connection, local_paths, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
+from raftfs_cli.commands.files.changed_entries import report_failed_lookups
 from raftfs_cli.selection import parse_location
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_omissions
@@ -202,11 +203,7 @@ class _PutCommand:
         if output.is_json_mode():
             entries = await _look_up_sent_files(client, sent)
             results |= {by_target[path]: entry.model_dump() for path, entry in entries.items()}
-            if missing := [path for path in sent if path not in entries]:
-                output.say(
-                    f"raftfs: {plural(len(missing), 'uploaded file')}, such as {missing[0]}, could not be looked up, "
-                    "so only the type, size and revision are reported"
-                )
+            report_failed_lookups([entries.get(path, path) for path in sent], "the type, size and revision")
         return results
 
     async def _send(self, client: AsyncClient, upload: targets.PlannedUpload) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound, Ob
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.revisions import AtOption
 from raftfs_cli.commands.files import history, trash_restore
+from raftfs_cli.commands.files.changed_entries import path_of, report_failed_lookups
 from raftfs_cli.commands.files.deleted import print_deleted_entries
 from raftfs_cli.commands.files.listing import HumanSizes
 from raftfs_cli.commands.files.transfer import is_store_directory
@@ -85,10 +86,11 @@ def undelete(
     try:
         connection.run_with_client(partial(trash_restore.restore_all, selected=selected, done=done))
     finally:
-        done.entries.sort(key=lambda entry: entry.path)
+        done.entries.sort(key=path_of)
         done.in_use.sort()
         if done.entries:
-            output.result(vars(done), *(f"restored {entry.path}" for entry in done.entries))
+            output.result(vars(done), *(f"restored {path_of(one)}" for one in done.entries))
+            report_failed_lookups(done.entries)
     if not done.in_use:
         return
     in_use = f"{plural(len(done.in_use), 'path')} in use again, such as {done.in_use[0]}"

@@ -1,7 +1,6 @@
 """Restores many entries of the trash: the matches of a pattern, or all that was deleted below a directory."""
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial, reduce
 from itertools import batched, groupby
@@ -11,12 +10,13 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.patterns import GlobMatcher
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import AlreadyExists, InvalidPath, IsADirectory, RaftfsError
+from raftfs.errors import AlreadyExists, InvalidPath, IsADirectory
 from raftfs_cli.arguments import store_paths
+from raftfs_cli.commands.files.changed_entries import EntryOrPath, look_up_batch
+from raftfs_cli.terminal import output
 from raftfs_cli.terminal.omissions import reporting_deferred_errors
 lazy from raftfs.client import AsyncClient
 lazy from raftfs.client.api.batched_changes import try_in_batches
-lazy from raftfs.client.api.batched_reads import read_entries
 lazy from raftfs.client.api.listing import iter_pages
 lazy from raftfs.client.api.transactions import Transaction
 lazy from raftfs.client.api.transfer import for_each
@@ -38,7 +38,7 @@ type Deletions = dict[str, Deletion]
 class Restored:
     """The result of ``restore_all``, which is also the command's JSON output."""
 
-    entries: list[Entry] = field(default_factory=list)
+    entries: list[EntryOrPath] = field(default_factory=list)
     in_use: list[str] = field(default_factory=list)
 
 
@@ -128,10 +128,7 @@ async def _restore_in_batches(client: AsyncClient, deletions: list[Deletion], do
         if await try_in_batches(client, [(one.entry.path, partial(_add_restore, one)) for one in batch]):
             left += selected
             continue
-        restored = {}
-        with suppress(RaftfsError):  # the files are restored even if the lookup fails
-            restored = await read_entries(client, selected)
-        done.entries += [restored.get(one.entry.path, one.entry) for one in batch]
+        done.entries += await look_up_batch(client, selected) if output.is_json_mode() else selected
     return left
 
 

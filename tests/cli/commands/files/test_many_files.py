@@ -96,9 +96,33 @@ def test_json_says_that_uploaded_files_could_not_be_looked_up(
         relay.hold_requests(b"GET /v1/export/entries?paths=%2Fno-lookup%2Fa%2F%2F")
         done = raftfs("put", "a", "b", "/no-lookup/", "--json", "--endpoint", relay.url, "--timeout", "6")
     assert done.code == 0
-    assert "2 uploaded files, such as /no-lookup/a, could not be looked up" in done.err
+    assert "2 changed files, such as /no-lookup/a, could not be looked up" in done.err
     reported = {entry["path"]: entry["revision"] for entry in json.loads(done.out)["entries"]}
     assert reported == {entry.path: entry.revision for entry in fs.list("/no-lookup")}
+
+
+@pytest.mark.parametrize("command", ["mv", "cp", "trash restore"])
+def test_json_has_only_paths_and_says_so_if_the_lookup_fails(
+    raftfs: Raftfs, fs: Client, cluster: LocalCluster, command: str
+) -> None:
+    name = f"unknown-{command[:2]}"
+    changed = [f"/{name}/a", f"/{name}/b"]
+    if command == "trash restore":
+        create(fs, f"/{name}", "a", "b")
+        for path in changed:
+            fs.remove(path)
+        arguments = [f"/{name}"]
+    else:
+        create(fs, f"/{name}-source", "a", "b")
+        arguments = [f"/{name}-source/*", f"/{name}/"]
+    with CountingRelay(cluster.url) as relay:
+        route = "GET /v1/export/entries"
+        relay.hold_requests(f"{route}?paths=%2F{name}%2Fa%2F%2F".encode(), f"{route}?revision=".encode())
+        done = raftfs(*command.split(), *arguments, "--json", "--endpoint", relay.url, "--timeout", "4")
+    assert done.code == 0
+    assert f"2 changed files, such as {changed[0]}, could not be looked up" in done.err
+    assert json.loads(done.out)["entries"] == changed
+    assert [entry.path for entry in fs.list(f"/{name}")] == changed
 
 
 def test_failed_matches_are_named_and_the_others_are_moved(raftfs: Raftfs, fs: Client, top: str) -> None:
