@@ -243,7 +243,8 @@ def _find_sql(depth: int) -> str:
 def find_stable_ancestors(db: sqlite3.Connection, names: Sequence[str], before: int) -> list[StableAncestor]:
     """Return the leading ancestors of a path, without the root, whose names have never referred to anything else and
     began before the revision ``before``. One query finds them, and a search of the past can start below them."""
-    ancestors = names[:-1][:_JOINED_NAMES_MAX]
+    parents = names[:-1]
+    ancestors = parents[:_JOINED_NAMES_MAX]
     if not ancestors:
         return []
     row = db.execute(_stable_ancestors_sql(len(ancestors)), ancestors).fetchone()
