@@ -90,3 +90,4 @@ class Since:
     INTERMEDIATE_SAVES: Final = 11  # pruning counts the saves of a mount's open file apart from other versions
     UNIQUE_SNAPSHOTS: Final = 11  # creating a snapshot again is an error, and never shortens it
     CHECKSUMS_OF_CONTENT: Final = 11  # metadata that is written back does not give other content an S3 checksum
+    RESTORED_POSITIONS: Final = 11  # a withheld version whose position was taken returns beneath it

@@ -14,6 +14,7 @@ from raftfs.server.state.commands import (
     CommitFile,
     ConfigureObjectLock,
     HistoryPolicy,
+    Imported,
     MakeDirectory,
     Operation,
     Prune,
@@ -113,6 +114,42 @@ def test_a_withheld_version_is_hidden_and_can_be_restored_until_it_is_due(driver
     replicator.withhold(second)
     pass_time(driver, limits.STANDBY_DELAY_S)
     assert (listed_sizes(driver), count_withheld(driver)) == ([3, 1], 0)
+
+
+def insert_version(replicator: Replicator, data: bytes, position: int) -> None:
+    imported = Imported(created_ms=1, modified_ms=1, position=position, ended_ms=2)
+    replicator.commit(CommitFile("/docs/plan", len(data), data, imported=imported))
+
+
+def list_positions(driver: Driver) -> list[tuple[int, int]]:
+    """Return the position and size of each version, as pages of one entry show them and as reads find them."""
+    found = []
+    before = None
+    while entries := driver.reader.run_query(list_path_history, "/docs/plan", limit=1, before=before).entries:
+        before = entries[0].since
+        found.append((before, driver.reader.run_query(stat_path, "/docs/plan", revision=entries[0].at).size))
+    return found
+
+
+def test_a_withheld_version_whose_position_was_taken_returns_beneath_it(driver: Driver) -> None:
+    replicator = Replicator(driver, "0-0")
+    replicator.commit(*(MakeDirectory(f"/{name}") for name in "abc"))
+    first, second, current = (replicator.write(data) for data in (b"1", b"22", b"333"))
+    assert replicator.withhold(first, second) is Code.OK
+    insert_version(replicator, b"4444", second)
+    assert [driver.do(ReleaseWithheld("/docs", restore=True)).pruned for _ in range(3)] == [1, 1, 0]
+    assert list_positions(driver) == [(current, 3), (second, 4), (first, 1), (first - 1, 2)]
+    assert driver.reader.run_query(stat_path, "/docs/plan", revision=first).size == 1
+
+
+def test_a_withheld_version_stays_if_no_position_is_free(driver: Driver) -> None:
+    replicator = Replicator(driver, "0-0")
+    first, _ = (replicator.write(data) for data in (b"1", b"22"))
+    assert replicator.withhold(first) is Code.OK
+    for position in range(1, first + 1):
+        insert_version(replicator, b"333", position)
+    assert driver.do(ReleaseWithheld("/docs", restore=True)).code is Code.PRECONDITION_FAILED
+    assert count_withheld(driver) == 1
 
 
 def test_only_the_replicator_of_a_standby_withholds_and_never_a_locked_version(driver: Driver) -> None:

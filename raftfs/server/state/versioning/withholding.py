@@ -5,13 +5,20 @@ from contextlib import suppress
 from itertools import islice
 
 from raftfs.common.buckets import NULL_ID
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Forget, ReleaseWithheld, Result, WithholdVersions
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Handler
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, is_file_or_delete_marker
+from raftfs.server.state.queries.path_history import (
+    PathHistory,
+    Removal,
+    VersionSpan,
+    history_position,
+    is_file_or_delete_marker,
+)
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.version_changes import record_version_change
@@ -20,8 +27,10 @@ from raftfs.server.state.version_tables.kept_versions import (
     KeptRow,
     find_kept_data,
     find_kept_id,
+    find_kept_position,
     find_kept_revision,
     insert_kept_row,
+    read_revision_of,
 )
 from raftfs.server.state.version_tables.locked_versions import (
     BELOW_SQL,
@@ -129,14 +138,19 @@ class WithholdingCommandHandler:
         if not rows:
             below = f"{BELOW_SQL} ORDER BY path, id LIMIT :limit"
             rows = select_withheld_rows(self._db, below, top=command.path, limit=limit)
-        # The withheld row is deleted last: restoring and erasing both need its content.
+        released = 0
         for row in rows:
-            if command.restore:
-                self._restore(context, row.kept)
-            else:
+            if not command.restore:
                 self._erase(context, row)
-            delete_withheld_row(self._db, self._tree.contents, row)
-        return Result(Code.OK, self._meta.revision, pruned=len(rows))
+            elif not self._has_lost_position(row.kept):
+                self._restore(context, row.kept)
+            elif released == 0:
+                self._restore(context, self._moved_to_free_position(row.kept))
+            else:  # the search for a position is long and can reject the command, so it must come first
+                break
+            delete_withheld_row(self._db, self._tree.contents, row)  # last: restoring and erasing need its content
+            released += 1
+        return Result(Code.OK, self._meta.revision, pruned=released)
 
     def _restore(self, context: CommandContext, row: KeptRow) -> None:
         """The policy that has expired the version may still be in place, so it applies only after a grace period."""
@@ -149,6 +163,31 @@ class WithholdingCommandHandler:
         due_ms = self._meta.clock_ms + self._meta.rules.withheld_ms_min
         insert_kept_row(self._db, self._tree.contents, row._replace(due_ms=due_ms))
         record_version_change(self._db, self._meta, row.path)
+
+    def _has_lost_position(self, row: KeptRow) -> bool:
+        """An import does not see withheld entries. A listing would skip one of two entries at the same position."""
+        if self._meta.format < Since.RESTORED_POSITIONS:
+            return False
+        return find_kept_position(self._db, row.path, row.since) is not None and not self._is_present(row)
+
+    def _moved_to_free_position(self, row: KeptRow) -> KeptRow:
+        """Return the row at the nearest free position beneath its own."""
+        rows_max = self._meta.rules.undelete_rows_max
+        history = PathHistory(self._db, self._meta.revision)
+        position = row.since
+        for scanned, entry in enumerate(history.iter_versions_and_deletions(row.path, row.since + 1)):
+            if is_file_or_delete_marker(entry):
+                if history_position(entry) < position:
+                    break
+                position -= 1
+            if position == 0 or scanned == rows_max:
+                raise Rejected(
+                    Code.PRECONDITION_FAILED,
+                    f"the history of {row.path} has no free position for the withheld version {row.version_id!r}: "
+                    "delete an older version, and repeat the command",
+                )
+        address = None if row.is_delete_marker else read_revision_of(self._db, row)
+        return row._replace(since=position, read_at=address)
 
     def _is_present(self, row: KeptRow) -> bool:
         """The replicator may have copied the version again."""
