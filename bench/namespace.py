@@ -9,9 +9,7 @@ import subprocess
 import sys
 from typing import Final
 
-ADDRESS: Final = "192.0.2.1"
-"""A second address of the loopback interface. MinIO servers do not always form a cluster on 127.0.0.1."""
-
+_ADDRESS: Final = "192.0.2.1"
 _OUTER_UID: Final = "RAFTFS_BENCH_OUTER_UID"
 
 
@@ -23,7 +21,14 @@ def enter() -> None:
         os.execvpe(command[0], command, os.environ | {_OUTER_UID: str(os.geteuid())})
     ip = shutil.which("ip", path=f"{os.environ['PATH']}:/usr/sbin:/sbin") or sys.exit("ip (iproute2) is not installed")
     subprocess.run([ip, "link", "set", "lo", "up"], check=True)
-    subprocess.run([ip, "address", "add", f"{ADDRESS}/32", "dev", "lo"], check=True)
+    subprocess.run([ip, "address", "add", f"{_ADDRESS}/32", "dev", "lo"], check=True)
+
+
+def second_address() -> str:
+    """Return a second address of the loopback interface. MinIO servers do not always form a cluster on 127.0.0.1."""
+    if _OUTER_UID not in os.environ:
+        raise RuntimeError(f"outside the benchmark's namespace, {_ADDRESS} is another machine: call enter() first")
+    return _ADDRESS
 
 
 def started_by_root() -> bool:

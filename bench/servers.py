@@ -90,8 +90,9 @@ def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
 
 
 def minio(directory: Path, *, tls: bool = False) -> AbstractContextManager[Endpoint]:
-    addresses = [f"{namespace.ADDRESS}:{_MINIO_PORT + number}" for number in range(3)]
-    ca = issue_minio_certificate(directory, [namespace.ADDRESS]) if tls else None
+    host = namespace.second_address()
+    addresses = [f"{host}:{_MINIO_PORT + number}" for number in range(3)]
+    ca = issue_minio_certificate(directory, [host]) if tls else None
     return minio_cluster(directory, addresses, [["minio"]] * 3, ca)
 
 
