@@ -66,7 +66,7 @@ from raftfs.errors import (
 )
 from raftfs.fsspec import batches, call_options, urls
 from raftfs.fsspec.default_reader import DefaultReader
-from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, parking_at_exit, sync
+from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, sync, wrap_blocking
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.private_names import require_names
@@ -406,7 +406,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _exists(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) is not None
 
-    lexists = parking_at_exit(sync_wrapper(_exists))  # fsspec's version drops the options
+    lexists = wrap_blocking(sync_wrapper(_exists))  # fsspec's version drops the options
 
     async def _isfile(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) == "file"
@@ -966,8 +966,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 self._client, running.changes, call, source, target, **running.take_options(options)
             )
 
-    mv = parking_at_exit(sync_wrapper(_mv))
-    rmdir = parking_at_exit(sync_wrapper(_rmdir))
+    mv = wrap_blocking(sync_wrapper(_mv))
+    rmdir = wrap_blocking(sync_wrapper(_rmdir))
 
     def touch(self, path: str, truncate: bool = True, **options: Any) -> None:
         """Create an empty file, or empty an existing one. With ``truncate=False``, an existing file raises

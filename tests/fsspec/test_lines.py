@@ -8,7 +8,10 @@ from typing import IO
 
 import pytest
 
+from raftfs.errors import DeadlineExceeded
 from raftfs.fsspec import RaftfsFileSystem
+from raftfs.testing import LocalCluster
+from tests.support.counting_relay import CountingRelay
 
 
 @pytest.mark.parametrize("cache_type", ["readahead", "none", "bytes", "blockcache"])
@@ -68,3 +71,20 @@ def test_a_read_line_takes_one_call_of_python_code(fs: RaftfsFileSystem, folder:
     assert lines == [b"line\n"] * 10_000
     with pytest.raises(ValueError, match="closed"):
         file.readline()
+
+
+@pytest.mark.parametrize("call", ["read", "readline"])
+def test_a_read_that_times_out_loses_no_data(
+    fs: RaftfsFileSystem, folder: str, raftfs_cluster: LocalCluster, call: str
+) -> None:
+    line = b"x" * 3_000_000 + b"\n"
+    fs.pipe_file(f"{folder}/f", b"first\n" + line)
+    with CountingRelay(raftfs_cluster.url) as relay:
+        relayed = RaftfsFileSystem(relay.url, direct=False, deadline_s=4, skip_instance_cache=True)
+        with relayed.open(f"{folder}/f") as file:
+            assert file.readline() == b"first\n"
+            relay.hold_after(0)
+            with pytest.raises(DeadlineExceeded):
+                getattr(file, call)(len(line))
+            relay.resume()
+            assert getattr(file, call)(len(line)) == line
