@@ -12,7 +12,7 @@ import os
 import sqlite3
 import struct
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, suppress, suppress
 from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -102,7 +102,8 @@ class DatabaseView:
 
     def close(self) -> None:
         """Close the connections first."""
-        self._files.close()
+        with suppress(OSError):  # from a failed disk; all descriptors are closed anyway, and nothing was written
+            self._files.close()
 
     def owns(self, position: WalPosition) -> bool:
         """Return True if the position describes this database, and not another one or a copy."""

@@ -123,3 +123,11 @@ def test_reading_changes_no_file(driver: Driver) -> None:
     with viewing(driver) as (_, reader):
         assert read(reader, "/order") == ORDER
     assert files() == before
+
+
+def test_a_descriptor_that_cannot_be_closed_is_no_error_and_leaks_no_other(driver: Driver) -> None:
+    view = DatabaseView(driver.path)
+    os.close(view._wal)
+    view.close()
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        os.fstat(view._index)
