@@ -98,6 +98,8 @@ def _apply(file: Any, step: Step, mode: str) -> object:
     if name == "readinto":
         arguments = [bytearray(arguments[0])]
     result = _outcome(lambda: getattr(file, name)(*arguments))
+    if name == "seek" and result is OSError and "b" in mode:
+        file.flush()  # otherwise Python keeps an outdated buffer, and a seek into it returns a wrong position
     if file.closed and result is io.UnsupportedOperation:
         result = ValueError  # its base class; both reasons apply
     if "a" in mode and not file.closed:
