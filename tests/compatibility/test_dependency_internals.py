@@ -255,3 +255,11 @@ def test_pytest_tells_whether_a_fixture_is_replaced(request: pytest.FixtureReque
 def test_test_is_isolated_if_pytest_does_not_tell() -> None:
     assert pytest_plugin._uses_cluster_fixtures(SimpleNamespace(fixturenames=["raftfs_store"]))
     assert not pytest_plugin._uses_cluster_fixtures(SimpleNamespace(fixturenames=["tmp_path"]))
+
+
+def test_pysyncobj_leaves_the_socket_module_intact() -> None:
+    program = (
+        "import socket; from raftfs.server.consensus.core.engine import SyncObj;"
+        "print(socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "127.0.0.1\n"

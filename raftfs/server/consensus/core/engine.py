@@ -4,7 +4,9 @@ PySyncObj counts votes, matches logs, counts replicas and computes the commit in
 commands as opaque. Its messages to and from other members pass through ``raft``, which corrects them.
 """
 
+import _socket
 import logging
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -43,6 +45,9 @@ _journal_factory_lock = threading.Lock()
 
 # PySyncObj has no snapshots here, and logs an error whenever a member needs one. ``raft`` handles that case.
 logging.getLogger("pysyncobj.serializer").setLevel(logging.CRITICAL)
+
+# Importing PySyncObj replaces this function for the whole process, with one that works only on Windows.
+socket.inet_ntop = _socket.inet_ntop
 
 
 class _Node(str, Node):  # type: ignore[misc]
