@@ -68,8 +68,11 @@ def test_uwsgi(launcher: Launcher) -> None:
         "--master --processes 2 --enable-threads --need-app --http-socket http --logto uwsgi.log --master-fifo fifo"
     )
     log = launcher.directory / "uwsgi.log"
+    options += " --hook-accepting print:ACCEPTING"
     with serving(launcher, f"run_uwsgi {options} --module forking_web:wsgi", signal.SIGINT) as server:
         request_workload(launcher, server)
+        # A worker that is still starting misses the signal.
+        wait_until("both workers", lambda: log.read_text().splitlines().count("ACCEPTING") == 2)
         (launcher.directory / "fifo").write_text("q")  # a graceful shutdown, in which the workers finalize Python
         server.wait(WAIT_S_MAX)
     assert not re.search("Traceback|Exception|Warning|Unclosed|NO MERCY", log.read_text()), log.read_text()

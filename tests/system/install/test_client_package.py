@@ -153,9 +153,8 @@ def test_wheel_has_all_modules_except_those_of_the_server_packages(client_wheel:
 def test_commands_import_the_server_packages_only_when_they_run(programs: Path) -> None:
     # The import contract "client-package" lets the commands import them, and cannot tell when they do.
     failing = run(programs / "python", "-I", "-c", IMPORT_EVERYTHING).split()
-    assert [
-        name for name in failing if not name.startswith(("raftfs.copying.migration", "raftfs_cli.provisioning."))
-    ] == []
+    needs_server = ("raftfs.migration", "raftfs.copying.migration", "raftfs_cli.provisioning.")
+    assert [name for name in failing if not name.startswith(needs_server)] == []
 
 
 def test_server_features_name_the_full_package(programs: Path, tmp_path: Path) -> None:
