@@ -328,9 +328,13 @@ def commands_target(machine: type[StateMachine] = StateMachine) -> Iterator[Chec
             assert node.applied_index == index - 1
             return None
 
-    with in_memory_directory() as folder:
-        pair = [machine(folder / name, version=FORMAT_VERSION) for name in ("one.db", "two.db")]
-        reader = Reader(folder / "one.db")
+    with (
+        in_memory_directory() as folder,
+        closing(machine(folder / "one.db", version=FORMAT_VERSION)) as first,
+        closing(machine(folder / "two.db", version=FORMAT_VERSION)) as second,
+        closing(Reader(folder / "one.db")) as reader,
+    ):
+        pair = [first, second]
 
         def check(data: bytes) -> None:
             results = [apply(one, data) for one in pair]
@@ -341,16 +345,12 @@ def commands_target(machine: type[StateMachine] = StateMachine) -> Iterator[Chec
             reader.run_query(list_entries, "/", limit=100, recursive=True)
 
         yield check
-        reader.close()
-        for one in pair:
-            one.close()
 
 
 @contextmanager
 def cursors_target(list_page: Callable[..., Any] = list_entries) -> Iterator[Check]:
     """A listing cursor yields a valid page or is rejected. The first two input bytes select encoding and listing."""
-    with in_memory_directory() as folder:
-        machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
+    with in_memory_directory() as folder, closing(StateMachine(folder / "state.db", version=FORMAT_VERSION)) as machine:
         from tests.system.fuzz.seeds import INITIAL_ENTRIES
 
         for index, entry in enumerate(INITIAL_ENTRIES, 1):
@@ -371,7 +371,6 @@ def cursors_target(list_page: Callable[..., Any] = list_entries) -> Iterator[Che
                 assert len(set(paths)) == len(paths) <= 3
 
             yield check
-        machine.close()
 
 
 # --- the HTTP server -----------------------------------------------------------------------------------------------
