@@ -32,6 +32,7 @@ REVIEWED = {
         "_onMessageReceived",
         "_onNodeConnected",
         "_onNodeDisconnected",
+        "_socket",
     },
     "raftfs/server/state/storage/read_hooks.py": {"_sqlite3"},
 }

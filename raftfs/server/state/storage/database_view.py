@@ -12,7 +12,7 @@ import os
 import sqlite3
 import struct
 from collections.abc import Callable
-from contextlib import ExitStack, suppress, suppress
+from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
