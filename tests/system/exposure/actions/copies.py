@@ -9,6 +9,7 @@ from itertools import product
 from pathlib import Path
 from typing import Self
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.system.exposure import aws_source, documents
 from tests.system.exposure.actions.base import Action
 from tests.system.exposure.anonymous import compare_site
@@ -151,7 +152,9 @@ class CreateBackup(Action):
             directory = episode.backup.directory  # incremental
         for snapshot in episode.site.fs.snapshots.list():  # restores create them, and they would only take time
             episode.site.fs.snapshots.delete(snapshot.name)
-        options = ("--recipient", deployment.backup_recipient, "--no-former-versions", "-q")
+        options = ["--recipient", deployment.backup_recipient, "-q"]
+        if FORMAT_VERSION >= 11:  # the checker also runs earlier releases, which lack the option
+            options.append("--no-former-versions")
         episode.site.command("backup", "create", directory, *options).expect()
         episode.backup = Backup(directory, deepcopy(episode.model))
 
