@@ -11,7 +11,7 @@ lazy from tests.system.aging.installation import Installation
 
 _DAY_S = 86_400
 _PAUSE_S = 0.05  # short, or one pass more or less in a measurement would hide the growth
-_CPU_S_PER_LEAK = 0.0002
+_CPU_S_PER_PAIR = 0.00001  # other processes reduce what a thread gets, which would hide linear growth
 
 
 def plant_leaks(installation: Installation) -> Callable[[int], None]:
@@ -34,7 +34,7 @@ def _leak() -> None:
         time.sleep(_PAUSE_S)
         while len(leaked) < (time.monotonic() - started_s) / _DAY_S:
             leaked.append((os.urandom(2 * 1024**2), os.pipe()))
-        busy_until_s = time.thread_time() + _CPU_S_PER_LEAK * len(leaked)  # like a periodic pass over all of it
+        busy_until_s = time.thread_time() + _CPU_S_PER_PAIR * len(leaked) ** 2  # like a periodic comparison of all
         while time.thread_time() < busy_until_s:
             pass
 
