@@ -17,6 +17,7 @@ from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.arguments.store_paths import Match
 from raftfs_cli.commands.files import changed_entries, transfer
+from raftfs_cli.commands.files.changed_entries import EntryOrPath
 from raftfs_cli.commands.files.cross_cluster_copy import copy_between_clusters
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
@@ -27,7 +28,7 @@ lazy from raftfs.client.api.batched_changes import Change, apply_in_order, file_
 lazy from raftfs.client.http.body import make_body, spool_to_seekable
 lazy from raftfs.models import Entry
 
-type _Result = Entry | str | None
+type _Result = EntryOrPath | None
 """The entry or path to print, or None if nothing was changed."""
 type _Change = Change[_Result]
 
@@ -82,7 +83,7 @@ def rm(
             return None
         return paths.normalize(path)
 
-    async def remove(client: AsyncClient) -> AsyncIterator[Entry | str]:
+    async def remove(client: AsyncClient) -> AsyncIterator[EntryOrPath]:
         changes = []
         for match in await _expand_paths_to_delete(client, removed, recursive=recursive, force=force):
             add = file_removal(match.path) if match.listed_file and if_match is None else None
@@ -165,7 +166,7 @@ def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
         raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
     stored = store_paths.strip_store_prefix(arguments)
 
-    async def move(client: AsyncClient) -> AsyncIterator[Entry | str]:
+    async def move(client: AsyncClient) -> AsyncIterator[EntryOrPath]:
         moves = await _plan_targets(client, client, stored)
         copy_and_move.check_moves([(match.path, target) for match, target in moves])
         changes = [(match, _plan_change(client, "rename", match, target, no_replace)) for match, target in moves]
@@ -208,11 +209,11 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
             async for entry in copy_between_clusters(client, other, plan, replace=not no_replace):
                 yield entry
 
-    async def merge(client: AsyncClient, one: _PlannedCopy) -> Entry | str:
+    async def merge(client: AsyncClient, one: _PlannedCopy) -> EntryOrPath:
         await copy_and_move.merge(client, one.steps, replace_files=not no_replace)
         return await changed_entries.look_up(client, one.target)
 
-    async def copy(client: AsyncClient) -> AsyncIterator[Entry | str]:
+    async def copy(client: AsyncClient) -> AsyncIterator[EntryOrPath]:
         changes: list[tuple[Match, _Change]] = []
         for one in await _plan_copies(client, client, stored, recursive=recursive, no_replace=no_replace):
             if [step.target for step in one.steps] == [one.target]:
@@ -324,7 +325,7 @@ def _plan_change(
 
 async def _move_or_copy_matches(
     client: AsyncClient, changes: list[tuple[Match, _Change]]
-) -> AsyncIterator[Entry | str]:
+) -> AsyncIterator[EntryOrPath]:
     """Like ``_apply_to_matches``. With --json, look up the new entries, which a transaction does not report."""
     complete = None
     batched_targets = [str(change.batched_result) for _, change in changes if change.add is not None]
@@ -346,7 +347,7 @@ async def _apply_to_matches(
     client: AsyncClient,
     changes: list[tuple[Match, _Change]],
     complete: Callable[[list[_Result], StoreRevision], Awaitable[list[_Result]]] | None = None,
-) -> AsyncIterator[Entry | str]:
+) -> AsyncIterator[EntryOrPath]:
     """Yield what was changed. The error of a path that was given by name ends the command, but after that of a
     pattern's match, the others are still processed."""
     with reporting_deferred_errors() as deferred:
@@ -358,7 +359,7 @@ async def _apply_to_matches(
 
 async def _rename_or_copy(
     client: AsyncClient, call: copy_and_move.Call, source: str, target: str, *, no_replace: bool
-) -> Entry | str:
+) -> EntryOrPath:
     if no_replace:
         entry: Entry = await getattr(client, call)(source, target, parents=True)
         return entry
@@ -366,10 +367,10 @@ async def _rename_or_copy(
 
 
 def _apply_and_print_changes(
-    changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], verb: str, field: str = "entries"
+    changes: Callable[[AsyncClient], AsyncIterator[EntryOrPath]], verb: str, field: str = "entries"
 ) -> None:
     """Apply ``changes`` in order and print the completed ones, even if one fails. With --json, under key ``field``."""
-    done: list[Entry | str] = []
+    done: list[EntryOrPath] = []
 
     async def apply(client: AsyncClient) -> None:
         async for one in changes(client):
