@@ -68,6 +68,11 @@ class ClusterFactory(AsyncExitStack):
         node.volume.free_bytes = 0 if is_full else 2**39
         node.service.context.space.measure()
 
+    def use_up_reserve(self, site: AsyncClient) -> None:
+        node = self._clusters[site][0].nodes["n1"]
+        node.volume.free_bytes = -node.service.context.space.reserve_bytes  # the reserve file counts as free space
+        node.service.context.space.measure()
+
 
 async def strip_marker(target: AsyncClient) -> None:
     """Leave the standby a marker as data format 4 stored it: without the source's identity and timeline."""

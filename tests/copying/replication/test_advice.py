@@ -285,15 +285,22 @@ async def test_advice_frees_space_on_a_full_target(operator, clusters, pair, cap
 
 
 @scenario_for(advice.too_full_to_promote_error, (0, 1, 2))
-async def test_advice_frees_space_for_a_promotion(operator, clusters):
+async def test_advice_frees_space_for_a_promotion(operator, clusters, caplog):
     a, b = await clusters.new("a"), await clusters.new("b")
     await a.write("/d/large", bytes(range(256)) * 2000, parents=True)
     await catch_up((a, b), ["/d"])
     await interrupt_large_change(a, b, "/d")
     clusters.set_full(b)
-    async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        tasks.create_task(free_space_after_snapshot_deletion(clusters, b))
-        await operator.fail_and_resolve(None, b, saying="too full", verb="promote")
+
+    def use_up_reserve_during_undo(record):  # otherwise the reserve is enough for it
+        if "rolling back" in record.msg and "rolling back" not in caplog.text:
+            clusters.use_up_reserve(b)
+        return True
+
+    with caplog.filtering(use_up_reserve_during_undo):
+        async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
+            tasks.create_task(free_space_after_snapshot_deletion(clusters, b))
+            await operator.fail_and_resolve(None, b, saying="too full", verb="promote")
     assert (await read_files(b)).keys() == {"/d/large"}
     assert not (await read_status(b)).is_read_only
 
