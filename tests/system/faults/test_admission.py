@@ -84,7 +84,7 @@ async def test_hundreds_of_tls_connections_hold_little_memory() -> None:
         async with AsyncExitStack() as stack:
             for _ in range(count):
                 reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=context)
-                stack.callback(writer.transport.abort)
+                stack.callback(lambda one: one.transport.abort(), writer)  # a dropped writer closes its connection
                 writer.write(put_head(signer, url.netloc, "/data/key", len(body)) + body)
                 assert (await reader.readline()).startswith(b"HTTP/1.1 200 ")
             assert peak_rss_bytes(pid) - before < count * 450_000  # with large buffers only, 650,000 each
