@@ -113,9 +113,6 @@ def test_cluster_degrades_and_recovers_as_one_two_and_all_disks_fill_up(disks: P
         wait_until("another leader", lambda: cluster.leader() != third)
         wait_until("a deletion", lambda: send(cluster.url, "DELETE", "/v1/files/old-2").status in (204, 404))
         cluster.start(third)
-        # Until the leader knows that it is full too, it may hand over to it, which leaves an outcome unknown.
-        wait_until("three full members again", lambda: full_members(cluster) == set(NODES))
-        wait_until("a rejection", lambda: put(cluster.url, "/refused", large).status == 507)
         check_write_rejected(cluster, large)
         check_reads(cluster, ledger)
 

@@ -348,8 +348,10 @@ class FullDiskPolicy:
             self._pause_at_bytes = accepted_bytes + max(2 * interval, min(spare, default=0) / _COPIES_PER_MEMBER)
 
     async def _transfer_leadership_if_possible(self, too_full: Set[str]) -> None:
+        # The ranking may come from another poll, which a member answered whose space is unknown here.
+        with_space = self.polled_statuses.keys() - too_full
         successors = self._succession.choose(worst=Handicap.FULL_DISK)
-        best = next((name for name in successors if name not in too_full), None)
+        best = next((name for name in successors if name in with_space), None)
         if best is None:
             return
         log.warning("the disk is full: transferring the leadership to %s", best)
