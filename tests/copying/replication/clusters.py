@@ -63,14 +63,16 @@ class ClusterFactory(AsyncExitStack):
 
     def set_full(self, site: AsyncClient, is_full: bool = True) -> None:
         """Use up a cluster's free space except for its reserve, or free the space again."""
-        node = self._clusters[site][0].nodes["n1"]
-        node.service.context.space.measure()
-        node.volume.free_bytes = 0 if is_full else 2**39
-        node.service.context.space.measure()
+        self._set_free_bytes(site, 0 if is_full else 2**39)
 
     def use_up_reserve(self, site: AsyncClient) -> None:
+        space = self._clusters[site][0].nodes["n1"].service.context.space
+        self._set_free_bytes(site, -space.reserve_bytes)  # the reserve file counts as free space
+
+    def _set_free_bytes(self, site: AsyncClient, free_bytes: int) -> None:
         node = self._clusters[site][0].nodes["n1"]
-        node.volume.free_bytes = -node.service.context.space.reserve_bytes  # the reserve file counts as free space
+        node.service.context.space.measure()
+        node.volume.free_bytes = free_bytes
         node.service.context.space.measure()
 
 
