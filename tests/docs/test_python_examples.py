@@ -42,7 +42,7 @@ def cluster() -> Iterator[LocalCluster]:
 async def videos(cluster: LocalCluster) -> AsyncIterator[aiohttp.ClientSession]:
     """A session with the guide's FastAPI application."""
     names = run_example(find_example(GUIDE, "FastAPI"), cluster)
-    server = uvicorn.Server(uvicorn.Config(names["app"], log_config=None, lifespan="off"))
+    server = uvicorn.Server(uvicorn.Config(names["app"], log_config=None, lifespan="off", ws="none"))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         running = asyncio.create_task(server.serve([listener]))

@@ -108,7 +108,7 @@ async def fastapi_upload(place: Place, data: bytes, use: Use) -> None:
     async def upload(file: UploadFile) -> None:
         await use(file)
 
-    server = uvicorn.Server(uvicorn.Config(app, log_config=None, lifespan="off"))
+    server = uvicorn.Server(uvicorn.Config(app, log_config=None, lifespan="off", ws="none"))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         running = asyncio.create_task(server.serve([listener]))
         try:

@@ -21,7 +21,7 @@ from tests.system.hosts.conftest import PROGRAMS, Launcher
 
 GUNICORN = "gunicorn --bind unix:http --log-level warning --timeout 240 --graceful-timeout 240"
 UNCLOSED_LISTENER = re.compile(r".*unclosed .*laddr=http>\n(.*\n)?.*Enable tracemalloc.*\n")  # gunicorn's
-UVICORN = "uvicorn --uds http --log-level warning --lifespan off"
+UVICORN = "uvicorn --uds http --log-level warning --lifespan off --ws none"
 WEB_SERVERS = {
     "gunicorn-sync": f"{GUNICORN} web:wsgi",
     "gunicorn-threads-preload": f"{GUNICORN} --threads 4 --preload web:wsgi",
