@@ -68,7 +68,8 @@ def test_uwsgi(launcher: Launcher) -> None:
         "--master --processes 2 --enable-threads --need-app --http-socket http --logto uwsgi.log --master-fifo fifo"
     )
     log = launcher.directory / "uwsgi.log"
-    options += " --hook-accepting print:ACCEPTING"
+    # Without its hooks, uWSGI may fork while the client's thread holds the GIL, which the worker then never gets.
+    options += " --py-call-uwsgi-fork-hooks --hook-accepting print:ACCEPTING"
     with serving(launcher, f"run_uwsgi {options} --module forking_web:wsgi", signal.SIGINT) as server:
         request_workload(launcher, server)
         # A worker that is still starting misses the signal.
