@@ -16,7 +16,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.listings import list_entries
-from raftfs.server.state.version_tables.locked_versions import rows_of_data
+from raftfs.server.state.version_tables.locked_versions import rows_of_data, rows_of_revision
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.fault_injection.checkers.invariants import Violation
 from tests.fault_injection.simulation.checks.retention import RetentionChecker
@@ -77,6 +77,8 @@ class ReadHoldChecker:
         expected = self._expected_files(address)
         found = _list_revisions(reader, address)
         if found != {path: stat.revision for path, stat in expected.items()}:
+            if _is_locked_version_written_then(reader, address, found):
+                raise Pruned(f"only a locked version that came to the path later remains of {address}")
             raise Violation(_RULE, f"{address} has the versions {found}, but had {[*expected.values()]}")
         for path, stat in expected.items():
             data = self._files.read(reader, path, address.revision)
@@ -84,14 +86,19 @@ class ReadHoldChecker:
                 raise Violation(_RULE, f"{path} of {address} reads as {data!r}, not as {self._files.data_of(stat)!r}")
 
 
+def _is_locked_version_written_then(reader: Reader, address: c.ReadHold, found: dict[str, int]) -> bool:
+    """A locked version is also found at the revisions that wrote its bytes and its metadata, even if it was at another
+    path then. ``RetentionChecker`` compares those."""
+    rows = reader.run_query(rows_of_data, address.path, address.revision)
+    rows += reader.run_query(rows_of_revision, address.path, address.revision)
+    return any(found == {address.path: row.version.rev_from} for row in rows)
+
+
 def _list_revisions(reader: Reader, address: c.ReadHold) -> dict[str, int]:
     revision = StoreRevision(address.revision)
     stat = reader.run_query(stat_path, address.path, revision)
     if stat is None:
         return {}
-    if stat.revision > revision and reader.run_query(rows_of_data, address.path, revision):
-        # A locked version is also found at the revision that wrote its bytes. ``RetentionChecker`` compares those.
-        raise Pruned(f"only a locked version with later metadata remains of {address}")
     entries = [stat]
     if stat.is_directory:
         entries = reader.run_query(
