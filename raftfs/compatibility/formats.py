@@ -91,3 +91,4 @@ class Since:
     UNIQUE_SNAPSHOTS: Final = 11  # creating a snapshot again is an error, and never shortens it
     CHECKSUMS_OF_CONTENT: Final = 11  # metadata that is written back does not give other content an S3 checksum
     RESTORED_POSITIONS: Final = 11  # a withheld version whose position was taken returns beneath it
+    KEPT_REINSTATEMENTS: Final = 11  # the kept row of a reinstated version covers no gap, and shares no position

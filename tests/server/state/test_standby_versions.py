@@ -13,6 +13,7 @@ from raftfs.server.state.commands import (
     Code,
     CommitFile,
     ConfigureObjectLock,
+    Forget,
     HistoryPolicy,
     Imported,
     MakeDirectory,
@@ -32,6 +33,7 @@ from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.history import fill_version_ids, find_version_by_id, list_path_history, read_kept_usage
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.tables.version_changes import read_version_changes
+from raftfs.server.state.version_tables.kept_versions import load_kept_usage
 from raftfs.server.state.version_tables.withheld_versions import load_withheld_totals
 from tests.server.state.driver import Driver
 
@@ -140,6 +142,19 @@ def test_a_withheld_version_whose_position_was_taken_returns_beneath_it(driver: 
     assert [driver.do(ReleaseWithheld("/docs", restore=True)).pruned for _ in range(3)] == [1, 1, 0]
     assert list_positions(driver) == [(current, 3), (second, 4), (first, 1), (first - 1, 2)]
     assert driver.reader.run_query(stat_path, "/docs/plan", revision=first).size == 1
+
+
+def test_a_reinstated_version_does_not_share_its_position_with_an_imported_one(driver: Driver) -> None:
+    driver.do(MakeDirectory("/docs"))
+    first, second = (driver.do(CommitFile("/docs/plan", len(data), data)).revision for data in (b"1", b"22"))
+    reinstated = driver.do(Forget("/docs/plan", [second])).revision
+    current = driver.do(CommitFile("/docs/plan", 3, b"333")).revision
+    imported = Imported(created_ms=1, modified_ms=1, position=reinstated, ended_ms=2)
+    assert driver.do(CommitFile("/docs/plan", 4, b"4444", imported=imported)).code is Code.CREATED
+    driver.do(SetHistoryPolicy("/docs", HistoryPolicy()))
+    pass_time(driver, 1)
+    assert driver.reader.run_query(load_kept_usage, "/docs") == (2, 5)
+    assert list_positions(driver) == [(current, 3), (reinstated, 4), (first, 1)]
 
 
 def test_a_withheld_version_stays_if_no_position_is_free(driver: Driver) -> None:

@@ -56,8 +56,8 @@ class KeptRow(NamedTuple):
     - ``origin``: the revision at which the data was written. It identifies the row within its path.
     - ``version_id``: never empty. For a version, the ID in its record is the same.
     - ``due_ms``: when the row expires by the policy that applied when it was last examined; None for never.
-    - ``read_at``: set if an import has inserted or moved the version. ``since`` is then only its position among the
-      entries of the path, and a read of the path finds the version at exactly this revision.
+    - ``read_at``: set if an import has inserted, moved or displaced the version. ``since`` is then only its position
+      among the entries of the path, and a read of the path finds the version at exactly this revision.
 
     A marker has no content, and all its revisions are that of the deletion, except for a position from an import.
     """

@@ -212,6 +212,12 @@ def _was_current_at(db: sqlite3.Connection, row: LockedVersionRow, revision: int
     return db.execute(query, {"id": row.id, "at": revision}).fetchone() is None
 
 
+def find_end_of_gap(db: sqlite3.Connection, path: str, revision: int) -> int:
+    """Return the last revision at which the locked version with this revision became current again, or 0."""
+    query = "SELECT coalesce(max(gap_to), 0) FROM locked_version WHERE rev_from = ? AND path = ?"
+    return int(db.execute(query, (revision, path)).fetchone()[0])
+
+
 def delete_positioned_row(db: sqlite3.Connection, contents: ContentRefCounts, kept: KeptRow) -> None:
     """Call this when a kept row is deleted. Without it, a position in a locked row would pass for a revision. The lock
     has ended by then, or the same data has a newer row."""

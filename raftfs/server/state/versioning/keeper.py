@@ -30,11 +30,17 @@ from raftfs.server.state.version_tables.kept_versions import (
     delete_kept_row,
     find_kept_data,
     find_kept_id,
+    find_kept_position,
     insert_kept_row,
     select_kept_rows,
     update_kept_row,
 )
-from raftfs.server.state.version_tables.locked_versions import delete_positioned_row, origin_of, rows_of_data
+from raftfs.server.state.version_tables.locked_versions import (
+    delete_positioned_row,
+    find_end_of_gap,
+    origin_of,
+    rows_of_data,
+)
 from raftfs.server.state.version_tables.withheld_versions import (
     delete_withheld_row,
     find_due_withheld_rows,
@@ -227,10 +233,10 @@ class VersionKeeper:
         else:
             assert entry.until is not None, "it has ended"
             assert entry.ended_ms is not None
-            since = self._readable_since(path, entry)
+            since, read_at = self._position_and_address(path, entry)
             origin = origin_of(entry.version)
             row = KeptRow(
-                None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, None, entry.version
+                None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, read_at, entry.version
             )
             stored_id = namespace.decode_record(entry.version.metadata).version_id
             version_id = versioning.version_id(stored_id, origin)
@@ -243,11 +249,22 @@ class VersionKeeper:
         """Return the row with the time at which it expires."""
         return row._replace(due_ms=self._due_ms(row))
 
+    def _position_and_address(self, path: str, span: VersionSpan) -> tuple[int, int | None]:
+        """A reinstated version keeps its first position if an import has taken the revision of its return."""
+        since = self._readable_since(path, span)
+        is_moved = since != span.since and self._meta.format >= Since.KEPT_REINSTATEMENTS
+        if is_moved and find_kept_position(self._db, path, since) is not None:
+            return span.since, since
+        return since, None
+
     def _readable_since(self, path: str, span: VersionSpan) -> int:
         """The history lists a reinstated version at its first position, but other versions were current in between."""
         hidden = find_forgotten_entry(self._db, path, span.revision)
-        if hidden is not None and span.until is not None and span.since < hidden.reinstated_at < span.until:
-            return hidden.reinstated_at
+        reinstated_at = 0 if hidden is None else hidden.reinstated_at
+        if self._meta.format >= Since.KEPT_REINSTATEMENTS:  # a lock outlasts the row of ``forgotten``
+            reinstated_at = max(reinstated_at, find_end_of_gap(self._db, path, span.revision))
+        if span.until is not None and span.since < reinstated_at < span.until:
+            return reinstated_at
         return span.since
 
     def _due_ms(self, row: KeptRow) -> int | None:

@@ -221,7 +221,7 @@ def test_tree_that_is_renamed_and_removed_during_a_hold_is_judged_by_its_former_
 
 @pytest.mark.parametrize("deletion", [Deletion.LIFECYCLE, Deletion.PERMANENT])
 def test_hold_keeps_a_version_that_only_a_history_policy_had(scene, deletion):
-    must(scene.driver, c.SetHistoryPolicy("/logs", c.HistoryPolicy(None, None)))
+    must(scene.driver, c.SetHistoryPolicy("/logs", c.HistoryPolicy()))
     scene.end()
     scene.delete(Deletion.AGE)
     hold = scene.hold(FILE)
@@ -256,6 +256,24 @@ def test_reinstated_locked_version_does_not_stand_in_for_its_pruned_successor(sc
     scene.end()
     commands = [c.SetLegalHold(FILE, scene.old.revision, True), c.Forget(FILE, [scene.until])]
     reinstated = must(driver, *(commands if is_locked_first else commands[::-1])).revision
+    must(driver, write(FILE, b"newest"))
+    scene.delete(Deletion.AGE)
+    assert scene.is_readable()
+    assert driver.read(FILE, reinstated) == b"old"
+    with pytest.raises(Pruned):
+        driver.read(FILE, scene.until)
+
+
+@pytest.mark.parametrize("is_locked_first", [True, False])
+def test_reinstated_version_that_is_kept_much_later_does_not_stand_in_either(scene, is_locked_first):
+    """By then, only its lock records that it was not current all the time."""
+    driver = scene.driver
+    must(driver, c.ConfigureObjectLock("/logs"), c.SetHistoryPolicy("/logs", c.HistoryPolicy(None, None)))
+    scene.end()
+    commands = [c.SetLegalHold(FILE, scene.old.revision, True), c.Forget(FILE, [scene.until])]
+    reinstated = must(driver, *(commands if is_locked_first else commands[::-1])).revision
+    must(driver, write("/web/page", b"another"))
+    scene.delete(Deletion.AGE)
     must(driver, write(FILE, b"newest"))
     scene.delete(Deletion.AGE)
     assert scene.is_readable()
