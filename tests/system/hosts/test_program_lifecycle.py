@@ -212,6 +212,20 @@ def test_forked_child_continues_a_reader_and_leaves_the_rest_to_its_parent(launc
     assert "parent process" in launcher.run_script(script)
 
 
+def test_clients_notice_a_fork_without_hooks(launcher: Launcher) -> None:
+    script = """
+        import ctypes, forking_web, os, sys, time
+
+        sys.setswitchinterval(1000)  # no thread may ask for the GIL during the fork
+        time.sleep(0.2)
+        if ctypes.PyDLL(None).fork() == 0:
+            print(forking_web.wsgi({}, lambda *_: None), flush=True)
+            os._exit(0)
+        assert os.wait()[1] == 0
+    """
+    assert launcher.run_script(script) == "[b'done']\n"
+
+
 def test_greenlets_share_a_client_and_see_no_event_loop(launcher: Launcher) -> None:
     script = """
         from gevent import monkey
