@@ -15,10 +15,11 @@ from tests.fault_injection.simulation.coverage import EVENT_KINDS, sum_event_cou
 from tests.fault_injection.simulation.planted.catalog import PLANTED_BUGS
 from tests.fault_injection.simulation.simulation import BugSpec
 
-FIXED_SEEDS = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
-"""157, 205, 360: membership changes with a placement table; some of these request the removal of a drained member.
-300885: a machine is wiped and added again just after its old process was last heard. 401322: a node lags by hundreds of
-large entries when the faults end. 167509855: power is lost while page checksums are written."""
+FIXED_SEEDS = (*range(80), 144, 157, 205, 360, 300885, 401322, 167509855)
+"""144: a lifecycle rule deletes files. 157, 205, 360: membership changes with a placement table; some of these request
+the removal of a drained member. 300885: a machine is wiped and added again just after its old process was last heard.
+401322: a node lags by hundreds of large entries when the faults end. 167509855: power is lost while page checksums are
+written."""
 LEADERSHIP_TRANSFER_SEED = 10
 """A leader with a failing disk picks one of several equal successors, a choice that once depended on set order."""
 RANDOM_SEED_COUNT = 20

@@ -11,6 +11,7 @@ from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, Set
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.history.pruning import HistoryPruner
 from raftfs.server.state.lifecycle.selection import Selection
+from raftfs.server.state.version_tables.retained_versions import retaining_tables
 from tests.fault_injection.overrides import OverridingProxy, override
 from tests.fault_injection.simulation.planted.handler_table import handlers_of
 
@@ -28,9 +29,11 @@ def omit_content_reference(machine: StateMachine) -> None:
     override(machine._parts.object_lock.versions, _tree=OverridingProxy(machine._parts.tree, contents=contents))
 
 
-def truncate_locked_contents(machine: StateMachine) -> None:
+def truncate_retained_contents(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
-        return machine._db.execute("SELECT 0") if "locked_version" in query else machine._db.execute(query, *parameters)
+        if any(table in query for table in retaining_tables(machine._db)):
+            return machine._db.execute("SELECT 0")
+        return machine._db.execute(query, *parameters)
 
     erasure = handlers_of(machine)[TruncateContent].__self__  # type: ignore[attr-defined]
     override(erasure, _db=OverridingProxy(machine._db, execute=execute))
@@ -62,7 +65,8 @@ def expire_versions_in_snapshots(machine: StateMachine) -> None:
 
 def prune_versions_in_snapshots(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
-        return machine._db.execute(query.replace("FROM snapshot WHERE", "FROM snapshot WHERE 0 AND"), *parameters)
+        query = query.replace("FROM snapshot ORDER BY", "FROM snapshot WHERE 0 ORDER BY")
+        return machine._db.execute(query, *parameters)
 
     override(_pruner_of(machine), _db=OverridingProxy(machine._db, execute=execute))
 
@@ -126,7 +130,7 @@ RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "Forget ignores locks": forget_locked_versions,
     "any token is an administrator": let_any_token_bypass,
     "a lock does not reference its content": omit_content_reference,
-    "erasure truncates locked contents": truncate_locked_contents,
+    "erasure truncates retained contents": truncate_retained_contents,
     "clock steps count": count_clock_steps,
     "locked snapshots can be deleted": delete_locked_snapshots,
     "Expire ignores snapshots": expire_versions_in_snapshots,

@@ -354,7 +354,8 @@ def _undelete(s: CommandSource) -> c.Undelete:
     revision = s.pick(
         None, s.pick(*s.history(path)), s.reader.revision() - s.rng.randint(0, min(200, s.reader.revision()))
     )
-    return c.Undelete(path, revision, s.pick(None, target), s.often(), s.often())
+    if_removed_by = s.rarely(s.reader.revision())
+    return c.Undelete(path, revision, s.pick(None, target), s.often(), s.often(), if_removed_by)
 
 
 def _make_directory(s: CommandSource) -> c.MakeDirectory:
@@ -876,7 +877,9 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.RecordTokenUse: lambda s: c.RecordTokenUse([(s.pick(1, 2), s.pick(1, 2**42))]),
     c.SetCorsOrigins: lambda s: c.SetCorsOrigins(s.pick([], ["*"])),
     c.ReportBackup: lambda s: c.ReportBackup(s.pick("nightly", "weekly"), 1, 1, 1, s.pick(0, 60_000)),
-    c.ReportReplicationLag: lambda s: c.ReportReplicationLag("source", "target", s.pick(None, Lag(1, 1, 1))),
+    c.ReportReplicationLag: lambda s: c.ReportReplicationLag(
+        "source", "target", s.pick(None, Lag(1, 1, 1)), s.pick(None, "the target is full")
+    ),
     c.LeaseAcquire: lambda s: c.LeaseAcquire(s.file(), "holder", s.unit_ms),
     c.LeaseRenew: _with_lease(lambda s, _, lease: c.LeaseRenew(lease.name, lease.token, s.unit_ms)),
     c.LeaseRelease: _with_lease(lambda _s, _, lease: c.LeaseRelease(lease.name, lease.token)),
