@@ -257,6 +257,7 @@ class VersionExport:
         is_versioned = self._versioning_of(path).status is not None
         pending = PendingEntries(self._db, path)
         replaced = ReplacedNulls(self._db, self._history, path, self._versioning_of(path), at=self._shown)
+        lowest = INTEGER_MAX  # the position of the previous entry
         for entry in self._history.iter_for_read(path, before or self._shown + 1, only_files=True):
             if isinstance(entry, int):
                 yield 0 if is_current_due else entry
@@ -264,6 +265,11 @@ class VersionExport:
             if entry.revision > self._shown or (isinstance(entry, VersionSpan) and not entry.is_file):
                 yield 0 if is_current_due else history_position(entry)
                 continue
+            if history_position(entry) > lowest and not entry.is_kept:
+                # An import moved it beneath a version that was then reinstated, and its row has expired since.
+                yield 0
+                continue
+            lowest = history_position(entry)
             if current is not None and is_current_due:
                 is_current_due = False
                 is_same = isinstance(entry, VersionSpan) and origin_of(entry.version) == origin_of(current)

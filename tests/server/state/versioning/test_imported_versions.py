@@ -218,6 +218,19 @@ def test_position_stays_with_its_new_owner_when_the_moved_version_expires(driver
     assert read_version(driver, KEY, moved.stat.version_id) is None
 
 
+def test_moved_version_that_expires_is_not_exported_above_a_reinstated_one(driver):
+    versioned_bucket(driver)
+    must(driver, SetSettings({"history_versions": 10}))
+    driver.now_ms += 2 * DAY_MS
+    first, moved, last = (driver.put(KEY, data) for data in (b"first", b"moved", b"last"))
+    must(driver, AmendVersion(KEY, moved.revision, position=first.revision - 1, ended_ms=1))
+    must(driver, Forget(KEY, [last.revision]))
+    must(driver, SetHistoryPolicy("/b", HistoryPolicy(age_s=86_400)))
+    prune(driver, 1000)
+    exported = driver.reader.run_query(export_histories, VersionExportRequest("/b", all_files=True)).versions
+    assert [one.position for one in exported] == [first.revision]
+
+
 def test_expired_version_leaves_no_row_of_its_ended_lock(driver, imported):
     def count_locked_rows(db):
         return db.execute("SELECT count(*) FROM locked_version").fetchone()[0]
