@@ -92,3 +92,4 @@ class Since:
     CHECKSUMS_OF_CONTENT: Final = 11  # metadata that is written back does not give other content an S3 checksum
     RESTORED_POSITIONS: Final = 11  # a withheld version whose position was taken returns beneath it
     KEPT_REINSTATEMENTS: Final = 11  # the kept row of a reinstated version covers no gap, and shares no position
+    ENDED_POLICIES: Final = 11  # the policy of a deleted bucket does not override the root's for later versions

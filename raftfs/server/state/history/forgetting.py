@@ -169,7 +169,7 @@ class VersionForgetter:
         found: list[NameBinding] = []
         for scanned, (binding, is_ancestor) in enumerate(past.walk(path, seek)):
             if scanned >= self._meta.rules.undelete_rows_max:
-                if self._tree.history_policies.nearest(path, even_ended=True) is not None:
+                if self._tree.history_policies.nearest(path, or_ended_since_ms=0) is not None:
                     return found, False
                 raise Rejected(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
             if not is_ancestor:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from raftfs.common import paths
 from raftfs.common.buckets import bucket_of
 from raftfs.server.state.commands import HistoryPolicy
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.version_tables.kept_versions import supports_kept_versions
 
 
@@ -69,13 +70,14 @@ class HistoryPolicies:
     def reload(self) -> None:
         self.by_path = {one.path: one for one in select_history_policies(self._db, "TRUE")}
 
-    def nearest(self, path: str, *, even_ended: bool = False) -> HistoryPolicy | None:
-        """Return the policy for the versions of the file at ``path``, if any."""
+    def nearest(self, path: str, *, or_ended_since_ms: int = INTEGER_MAX) -> HistoryPolicy | None:
+        """Return the policy for the versions of the file at ``path``, if any. Policies that ended before the given time
+        do not count; by default, no ended one does."""
         if not self.by_path:
             return None
         for directory in paths.ancestors(path):
             stored = self.by_path.get(directory)
-            if stored is not None and (even_ended or stored.ended_ms is None):
+            if stored is not None and (stored.ended_ms is None or stored.ended_ms >= or_ended_since_ms):
                 return stored.policy
         return None
 

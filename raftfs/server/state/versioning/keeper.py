@@ -12,6 +12,7 @@ import msgspec
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import HistoryPolicy
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
@@ -273,12 +274,19 @@ class VersionKeeper:
         if self._tree.version_ids.is_of_former_bucket(row):  # it lasts while that bucket can be restored
             history_ms = load_settings(self._db, self._meta.rules)["history_age_s"] * 1000
             return self._meta.clock_ms + history_ms if row.due_ms is None else row.due_ms
-        policy = self._policies.nearest(row.path, even_ended=True)
+        policy = self._policy_of(row)
         age_s = None if policy is None else policy.age_s
         if policy is None or self._misses_deletions(row.path):
             history_age_s = load_settings(self._db, self._meta.rules)["history_age_s"]
             age_s = history_age_s if age_s is None else min(age_s, history_age_s)
         return None if age_s is None else row.ended_ms + age_s * 1000
+
+    def _policy_of(self, row: KeptRow) -> HistoryPolicy | None:
+        """The policy of a deleted bucket still applies to its rows, but must not override the root's for later ones."""
+        policy = None
+        if self._meta.format >= Since.ENDED_POLICIES:
+            policy = self._policies.nearest(row.path, or_ended_since_ms=row.ended_ms)
+        return policy or self._policies.nearest(row.path, or_ended_since_ms=0)
 
     def _misses_deletions(self, path: str) -> bool:
         """Return True on a standby whose source or replicator runs an earlier release."""

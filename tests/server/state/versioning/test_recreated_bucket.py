@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftfs.server.state.commands import MakeDirectory, Remove, Rename, Undelete
+from raftfs.server.state.commands import HistoryPolicy, MakeDirectory, Remove, Rename, SetHistoryPolicy, Undelete
 from raftfs.server.state.queries.version_export import VersionExportRequest
 from raftfs.server.state.reads.exports import export_histories
 from raftfs.server.state.reads.history import read_kept_usage
@@ -34,6 +34,19 @@ def test_old_versions_are_hidden_and_expire(driver, status):
     new_ids = [driver.put(KEY, data).stat.version_id for data in (b"4", b"5")]
     prune(driver)
     assert shown_ids(driver) == new_ids[::-1]
+    assert driver.reader.run_query(read_kept_usage, "/b") == (1, 1)
+
+
+def test_policy_of_the_root_keeps_the_versions_of_a_new_directory(driver):
+    must(driver, SetHistoryPolicy("/", HistoryPolicy()))
+    must(driver, MakeDirectory("/b"))
+    must(driver, SetHistoryPolicy("/b", HistoryPolicy(age_s=60)))
+    must(driver, Remove("/b", "directory"))
+    driver.now_ms += 1
+    must(driver, MakeDirectory("/b"))
+    for data in (b"1", b"22"):
+        driver.put(KEY, data)
+    prune(driver, 61_000)
     assert driver.reader.run_query(read_kept_usage, "/b") == (1, 1)
 
 
