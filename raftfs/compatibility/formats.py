@@ -93,3 +93,4 @@ class Since:
     RESTORED_POSITIONS: Final = 11  # a withheld version whose position was taken returns beneath it
     KEPT_REINSTATEMENTS: Final = 11  # the kept row of a reinstated version covers no gap, and shares no position
     ENDED_POLICIES: Final = 11  # the policy of a deleted bucket does not override the root's for later versions
+    MOVED_METADATA: Final = 11  # the ID of a version that an import has moved names it with its last metadata

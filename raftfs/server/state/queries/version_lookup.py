@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from raftfs.common import paths
 from raftfs.common.buckets import NULL_ID, Versioning, bucket_of, names_version
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import HistoryPolicy, Stat
 from raftfs.server.state.queries.former_buckets import FormerBucketEntries
 from raftfs.server.state.queries.path_history import (
@@ -24,6 +25,7 @@ from raftfs.server.state.queries.path_history import (
 from raftfs.server.state.queries.pending_keeping import has_jobs_around
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls, end_of
 from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.name_ends import PathEnds, Unlinked, has_more_former_files, supports_name_ends
@@ -174,7 +176,7 @@ def search_history(
         entry: VersionSpan | Removal
         if same and isinstance(same[0], VersionSpan) and same[0].until is None:
             entry = same[0]
-        elif kept is not None and not (same and _is_newer(same[0], kept)):
+        elif kept is not None and not (same and _is_newer(db, same[0], kept)):
             entry = history.entry_of_kept_row(kept)
         elif same and same[0] not in replaced and not _has_lost_position(db, history, path, same[0]):
             entry = same[0]
@@ -230,12 +232,15 @@ def _has_lost_position(db: sqlite3.Connection, history: PathHistory, path: str, 
     return row is not None and is_displaced(entry, row.since)
 
 
-def _is_newer(entry: VersionSpan | Removal, kept: KeptRow) -> bool:
-    """An import may have moved the kept row beneath its own entry in the history."""
+def _is_newer(db: sqlite3.Connection, entry: VersionSpan | Removal, kept: KeptRow) -> bool:
+    """An import may have moved the kept row beneath its own entry in the history, and those with older metadata."""
     if isinstance(entry, Removal):
         is_same = entry.revision == kept.origin
     else:
         is_same = entry.revision == kept.version.rev_from and entry.until == kept.until
+        has_ended_earlier = entry.until is not None and entry.until < kept.until
+        if has_ended_earlier and origin_of(entry.version) == kept.origin:
+            is_same = active_format(db) >= Since.MOVED_METADATA
     return not is_same and history_position(entry) > kept.since
 
 

@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     Rename,
     SetHistoryPolicy,
     SetLifecycle,
+    SetMetadata,
     SetSettings,
     SnapshotCreate,
     TagVersion,
@@ -229,6 +230,17 @@ def test_moved_version_that_expires_is_not_exported_above_a_reinstated_one(drive
     prune(driver, 1000)
     exported = driver.reader.run_query(export_histories, VersionExportRequest("/b", all_files=True)).versions
     assert [one.position for one in exported] == [first.revision]
+
+
+def test_id_of_a_moved_locked_version_names_it_with_its_last_tags(driver):
+    versioned_bucket(driver)
+    must(driver, ConfigureObjectLock("/b"))
+    written = must(driver, CommitFile(KEY, 5, b"moved", lock=ObjectLock(None, legal_hold=True))).stat
+    tagged = must(driver, SetMetadata(KEY, {"s3:tags": "a=b"}))
+    driver.put(KEY, b"current")
+    must(driver, AmendVersion(KEY, tagged.revision, position=written.revision - 1))
+    found = driver.reader.run_query(find_version_by_id, KEY, written.version_id)
+    assert found.stat.metadata == {"s3:tags": "a=b"}
 
 
 def test_expired_version_leaves_no_row_of_its_ended_lock(driver, imported):
